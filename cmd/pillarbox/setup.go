@@ -34,6 +34,7 @@ func setupCommand() *cli.Command {
 			&cli.StringFlag{Name: "mount", Usage: "mount the store on `DIR`"},
 			&cli.BoolFlag{Name: "witness", Usage: "join as the witness of two servers"},
 			&cli.StringFlag{Name: "replace", Usage: "take the place of `NAME`: an OSD of this host such as osd.3, or a dead or reinstalled host"},
+			&cli.BoolFlag{Name: "encrypt", Usage: "encrypt new accounts with --key-file or /etc/pillarbox/mail.keys; for a new cluster, create that file if this machine has no key file"},
 			&cli.StringFlag{Name: "key-file", Usage: "encrypt new accounts with the master keys in `FILE`, which every mount needs"},
 			&cli.StringFlag{Name: "backup", Usage: "back up now and every night to `LOCATION`, an existing directory or a pool file; give it on one server"},
 			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
@@ -76,7 +77,7 @@ func setupEnv(c *cli.Context) setup.Env {
 func parseSetup(c *cli.Context) (setup.Options, error) {
 	opt := setup.Options{
 		Disks: c.StringSlice("disk"), Mount: c.String("mount"), Witness: c.Bool("witness"), Replace: c.String("replace"),
-		KeyFile: c.String("key-file"), Backup: c.String("backup"), Addr: c.String("addr"), Force: c.Bool("force"),
+		Encrypt: c.Bool("encrypt"), KeyFile: c.String("key-file"), Backup: c.String("backup"), Addr: c.String("addr"), Force: c.Bool("force"),
 	}
 	if _, err := operands(c); err != nil {
 		return opt, err
@@ -161,6 +162,10 @@ func runPlan(c *cli.Context, plan *setup.Plan) error {
 }
 
 func writeNextMachine(c *cli.Context, w *strings.Builder, plan *setup.Plan) {
+	if plan.Witness {
+		fmt.Fprintf(w, "\nThe witness is ready. To add another machine, repeat the second server's command there with this token:\n\n    %s\n", plan.Token.Token)
+		return
+	}
 	args, first := " --disk /srv/disk0 --mount "+shellQuote(cmp.Or(c.String("mount"), "/mail")), ""
 	if plan.KeyFile != "" {
 		args, first = args+" --key-file "+shellQuote(plan.KeyFile), "copy the key file to it, and "

@@ -1,6 +1,8 @@
 package mountpoint
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -11,23 +13,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// ErrNoSysfs means that the disks below a file system are unknown.
+var ErrNoSysfs = errors.New("sysfs is unreadable")
+
 // SharedDisk names a device that holds both paths, such as "the disk sda", or returns "".
 // It sees through partitions, the device mapper, software RAID, Btrfs subvolumes and ZFS datasets.
+// It fails with ErrNoSysfs if it finds none, but may have missed one.
 func SharedDisk(a, b string) (string, error) {
-	first, err := disksOf(a)
-	if err != nil {
-		return "", err
-	}
-	second, err := disksOf(b)
+	first, firstErr := disksOf(a)
+	second, secondErr := disksOf(b)
 	for _, disk := range first {
 		if slices.Contains(second, disk) {
 			return disk, nil
 		}
 	}
-	return "", err
+	if err := cmp.Or(firstErr, secondErr); err != nil {
+		return "", fmt.Errorf("cannot tell whether %s and %s share a disk: %w", a, b, err)
+	}
+	return "", nil
 }
 
-// disksOf names the disks below a path, and its file system.
+// disksOf names the disks below a path, and its file system. With ErrNoSysfs, it still names the latter.
 func disksOf(path string) ([]string, error) {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {
@@ -50,7 +56,15 @@ func disksOf(path string) ([]string, error) {
 		device = st.Rdev
 	}
 	number := fmt.Sprintf("%d:%d", unix.Major(device), unix.Minor(device))
-	return append(disksBelow("/sys/dev/block/"+number), "the file system "+number), nil
+	entry := "/sys/dev/block/"
+	disks := append(disksBelow(entry+number), "the file system "+number)
+	if unix.Major(device) != 0 { // file systems such as NFS have no entry of their own
+		entry += number
+	}
+	if _, err := os.ReadDir(entry); err != nil {
+		return disks, fmt.Errorf("%w: %w", ErrNoSysfs, err)
+	}
+	return disks, nil
 }
 
 // disksBelow takes the sysfs directory of a block device. It returns nil if there is none.

@@ -1,6 +1,7 @@
 package mountpoint
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -29,7 +30,7 @@ func TestDisksBelow(t *testing.T) {
 func TestSharedDisk(t *testing.T) {
 	dir := t.TempDir()
 	for other, want := range map[string]bool{t.TempDir(): true, "/proc": false} {
-		if disk, err := SharedDisk(dir, other); err != nil || (disk != "") != want {
+		if disk, err := SharedDisk(dir, other); err != nil && (want || !errors.Is(err, ErrNoSysfs)) || (disk != "") != want {
 			t.Errorf("%s: got %q, %v", other, disk, err)
 		}
 	}

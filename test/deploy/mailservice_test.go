@@ -52,7 +52,7 @@ func (m *mailService) followTwoServers() {
 	}
 	m.send("s1")
 	m.awaitMail("s1")
-	w.follow("1. Create the key", "2. Create the cluster")
+	w.follow("1. Set up the first server", "2. Add the other machines")
 	m.mail.deliverDuring(m.active, func() { w.follow("3. Move the mail", "4. Prepare the mail servers for outages") })
 	w.finish()
 

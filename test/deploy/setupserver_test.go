@@ -65,6 +65,29 @@ func TestSetupAfterMistakes(t *testing.T) {
 	h.expect("systemctl show --value -p ActiveState postfix@-", "inactive")
 }
 
+func TestSetupCreatesOneKey(t *testing.T) {
+	harness.Long(t)
+	s := newSite(t)
+	s1, s2 := s.addServer("s1"), s.addServer("s2")
+	const (
+		setup = "pillarbox setup --force --disk /srv/disk0 --mount /mail --encrypt"
+		typo  = " --key-file /etc/pillarbox/mial.keys"
+		keys  = " /etc/pillarbox/mail.keys"
+	)
+	s1.refuses(setup+typo, "this host's key file is"+keys)
+	s1.run(secondDisk + "rm" + keys)
+	s1.refuses("unshare -m sh -c 'mount -t tmpfs none /sys/dev; "+setup+" --disk /srv/disk1 --dry-run' && false", "warning: cannot tell whether")
+	s1.run(setup)
+	sum := s1.run("sha256sum" + keys)
+	s1.run(setup)
+	s1.expect("sha256sum"+keys, sum)
+	s1.refuses(setup+typo, "this host's key file is"+keys)
+	s2.run("rm" + keys)
+	s2.refuses(setup+" --join "+s1.token(), "copy the cluster's key file")
+	s1.run("rm" + keys)
+	s1.refuses(setup, "copy the cluster's key file")
+}
+
 func TestSetupBackups(t *testing.T) {
 	harness.Long(t)
 	h, mail := bootServer(t), &ledger{}

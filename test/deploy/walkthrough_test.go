@@ -30,9 +30,9 @@ type walkthrough struct {
 
 var (
 	promptLine = regexp.MustCompile(`^([a-z][a-z0-9]*)# (.+)`)
-	joinLine   = regexp.MustCompile(`echo (\S+) \| pillarbox setup`)
-	// slowStep matches a step of setup, and the progress that it prints if it takes long.
-	slowStep = regexp.MustCompile(`(?m)^(\[\d+/\d+\] .*\n)(?:  .*\n)+`)
+	nextToken  = regexp.MustCompile(`(?:    echo|this token:)\s+(\S+)`)
+	// slowStep matches the progress that a step of setup, or another command, prints if it takes long.
+	slowStep = regexp.MustCompile(`(?m)^(\[\d+/\d+\] .*\n)(?:  .*\n)+|^time=.* level=INFO .* elapsed=.*\n`)
 	// varying matches the output that differs between correct runs.
 	varying = regexp.MustCompile(strings.Join([]string{
 		guideTime.String(), `\d{8}T\d{6}Z\.\d+`, // times
@@ -95,7 +95,7 @@ func (w *walkthrough) run(s *step) {
 		w.t.Fatalf("%s: the test has no host %s", w.file, s.host)
 	}
 	got := h.run(strings.NewReplacer("TOKEN", w.token, "pillarbox doctor", "pillarbox doctor --skip "+machineChecks).Replace(s.command))
-	if join := joinLine.FindStringSubmatch(got); join != nil {
+	if join := nextToken.FindStringSubmatch(got); join != nil {
 		w.token, got = join[1], strings.ReplaceAll(got, join[1], "TOKEN")
 	}
 	if got != "" {

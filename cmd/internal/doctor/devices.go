@@ -1,11 +1,7 @@
 package doctor
 
 import (
-	"fmt"
-	"os"
 	"slices"
-
-	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/mountpoint"
 	"pillarbox/mon"
@@ -21,28 +17,6 @@ func (s *service) mailDirs() []string {
 	return slices.DeleteFunc([]string{s.get("data"), s.get("db-dir")}, func(dir string) bool { return dir == "" })
 }
 
-// sharedDisk fails if it finds no shared device but cannot read sysfs, which alone shows the disks below a file system.
-func sharedDisk(a, b string) (string, error) {
-	disk, err := mountpoint.SharedDisk(a, b)
-	if disk != "" || err != nil {
-		return disk, err
-	}
-	for _, dir := range []string{a, b} {
-		st, err := stat(dir)
-		if err != nil {
-			return "", err
-		}
-		entry := "/sys/dev/block"
-		if unix.Major(st.Dev) != 0 { // file systems such as NFS and Btrfs have no entry of their own
-			entry += fmt.Sprintf("/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))
-		}
-		if _, err := os.ReadDir(entry); err != nil {
-			return "", fmt.Errorf("cannot tell whether %s and %s share a disk: %w", a, b, err)
-		}
-	}
-	return "", nil
-}
-
 // checkReplicaDisks applies if a pool may put several replicas on one host. Otherwise OSDs may share a device.
 func (h *Host) checkReplicaDisks(st *mon.Status, r *Result) {
 	if !slices.ContainsFunc(st.Pools, func(p objstore.Pool) bool { return p.Outside == nil && p.Size > 1 && p.Domain() == crush.OSD }) {
@@ -56,7 +30,7 @@ func (h *Host) checkReplicaDisks(st *mon.Status, r *Result) {
 		for _, dir := range s.mailDirs() {
 			for _, other := range earlier {
 				r.examined("each has its own disks")
-				if disk, err := sharedDisk(other, dir); !r.failed(err) && disk != "" {
+				if disk, err := mountpoint.SharedDisk(other, dir); !r.failed(err) && disk != "" {
 					r.advise("Move one of them to another disk, or add a server (docs/cluster.md).", "%s and %s hold replicas of the same mail, but both are on %s.", other, dir, disk)
 				}
 			}
@@ -69,7 +43,7 @@ func (h *Host) checkReplicaDisks(st *mon.Status, r *Result) {
 func (h *Host) checkBackupDisk(to string, r *Result) {
 	for _, s := range h.services {
 		for _, dir := range s.mailDirs() {
-			if disk, err := sharedDisk(to, dir); !r.failed(err) && disk != "" {
+			if disk, err := mountpoint.SharedDisk(to, dir); !r.failed(err) && disk != "" {
 				r.advise("Set 'to' in [backup] to another disk or to object storage.", "The backups in %s would be lost with %s, because both are on %s.", to, dir, disk)
 			}
 		}

@@ -21,7 +21,6 @@ const (
 	backupTimer     = "pillarbox-backup.timer"
 	backupRetention = "30d"
 	backupMaxAge    = 36 * time.Hour // one missed night
-	usualKeyFile    = adminDir + "/mail.keys"
 )
 
 // chooseBackup checks the location, the key file and the external pools, and fills in [backup].
@@ -37,7 +36,7 @@ func (m *machine) chooseBackup(ctx context.Context) error {
 		return fmt.Errorf("--backup: %w", err)
 	}
 	keys := cmp.Or(s.Get("backup", "key-file"), s.Get("mount", "key-file"), usualKeyFile)
-	if _, err := seal.ReadKeys(keys); err != nil {
+	if _, err := seal.ReadKeys(keys); err != nil && !m.newKey {
 		return fmt.Errorf("backups need a key file: %w; copy the cluster's there or, if it has none, run 'pillarbox key create --key-file %s'", err, keys)
 	}
 	if s.Get("backup", "pool") == "" {
@@ -91,7 +90,7 @@ func (m *machine) checkBackupLocation(ctx context.Context, to string) error {
 			if !exists(dir) {
 				continue
 			}
-			switch shared, err := mountpoint.SharedDisk(to, dir); {
+			switch shared, err := m.sharedDisk(to, dir); {
 			case err != nil:
 				return err
 			case mountpoint.Within(to, dir):
@@ -126,7 +125,7 @@ func (m *machine) addBackup() {
 		if err != nil {
 			return err
 		}
-		m.warn("a restore needs " + m.host.settings.Get("backup", "key-file") + "; keep a copy off site, and check it with 'pillarbox key check-copy'")
+		m.warnOfKey(m.host.settings.Get("backup", "key-file"))
 		return m.start(ctx, backupTimer)
 	})
 }

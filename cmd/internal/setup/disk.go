@@ -3,6 +3,7 @@ package setup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -125,6 +126,16 @@ func checkEmpty(dir string) error {
 	return err
 }
 
+// sharedDisk only warns if it cannot tell, as in a container without sysfs.
+func (p *Plan) sharedDisk(a, b string) (string, error) {
+	shared, err := mountpoint.SharedDisk(min(a, b), max(a, b))
+	if errors.Is(err, mountpoint.ErrNoSysfs) {
+		p.warn(err.Error())
+		return "", nil
+	}
+	return shared, err
+}
+
 // checkNewDisk checks the file system of an OSD that has yet to join. others are the disks that stay beside it.
 func (p *Plan) checkNewDisk(d disk, others []disk, forced bool) error {
 	var fs unix.Statfs_t
@@ -146,7 +157,7 @@ func (p *Plan) checkNewDisk(d disk, others []disk, forced bool) error {
 		if device(other.dir) == device(d.dir) && !forced {
 			return fault.Usage.Errorf("%s and %s are on the same file system, so they would fail together; mount the disk or, for a trial, add --force", d.dir, other.dir)
 		}
-		if shared, _ := mountpoint.SharedDisk(d.dir, other.dir); shared != "" { // the other disk may be dead
+		if shared, _ := p.sharedDisk(d.dir, other.dir); shared != "" { // the other disk may be dead
 			p.warn(min(d.dir, other.dir) + " and " + max(d.dir, other.dir) + " are both on " + shared + ", so they would fail together")
 		}
 	}

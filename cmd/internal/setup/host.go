@@ -105,6 +105,10 @@ func (h *host) isAdmin() bool {
 	return strings.HasPrefix(confOf(adminDir).Name, "admin") || joined(h.monDir())
 }
 
+func (h *host) isWitness() bool {
+	return slices.ContainsFunc(h.disks(), func(d disk) bool { return joined(d.dir) && h.settings.Get(d.table(), "witness") == "true" })
+}
+
 // credentials returns the directory with the host's widest rights, or "".
 func (h *host) credentials() string {
 	for _, dir := range []string{adminDir, h.monDir(), h.confDir(mountService)} {

@@ -13,10 +13,9 @@ import (
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
-	"pillarbox/objstore/seal"
 )
 
-// chooseMount checks the mount point and the key file, and fills in [mount].
+// chooseMount checks the mount point, and fills in [mount].
 func (m *machine) chooseMount(ctx context.Context) error {
 	s := m.host.settings
 	current, running := s.Get("mount", "mountpoint"), active(ctx, mountService.unit())
@@ -28,13 +27,6 @@ func (m *machine) chooseMount(ctx context.Context) error {
 	}
 	s.Set("mount", "data")
 	s.Set("mount", "conf", m.host.confDir(mountService))
-	if file := m.opt.KeyFile; file != "" {
-		if _, err := seal.ReadKeys(file); err != nil {
-			return fmt.Errorf("%w; copy the cluster's key file there or, on the first machine, run 'pillarbox key create'", err)
-		}
-		s.Set("mount", "key-file", file)
-		s.Set("mount", "encrypt", "true")
-	}
 	point := m.opt.Mount
 	if point == "" {
 		return nil

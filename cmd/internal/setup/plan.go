@@ -40,6 +40,7 @@ type Plan struct {
 	Token  *moncmd.Token     `json:"next_token,omitempty"`
 	// KeyFile is the file that the next machine needs a copy of, or "".
 	KeyFile string   `json:"key_file,omitempty"`
+	Witness bool     `json:"witness,omitempty"` // this host is one, and so does not know KeyFile
 	Revoked []string `json:"revoked,omitempty"` // the credentials of a host that has left
 	Pending []string `json:"pending,omitempty"` // the servers that have yet to change their addresses
 

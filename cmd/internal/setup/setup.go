@@ -25,6 +25,7 @@ type Options struct {
 	Witness     bool
 	Mount       string
 	KeyFile     string
+	Encrypt     bool   // choose KeyFile if it is empty, and create it for a new store
 	Backup      string // a directory or a pool file for nightly backups
 	Addr        string
 	VolumeDepth int    // 0 if not given
@@ -47,6 +48,7 @@ type machine struct {
 	resumed []string // the units that take over its jobs
 	disks   []disk   // to start
 	monitor bool     // the host runs one
+	newKey  bool     // the key file is still to be created
 	addr    string
 	ports   []string // of new daemons
 	old     *removal
@@ -60,7 +62,7 @@ func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 		if p.host.isAdmin() && isGone(p.host.daemonAddress()) && (opt.Token == nil || opt.Replace == "") {
 			return m.followAddress(ctx)
 		}
-		for _, stage := range []action{m.awaitJoins, m.findStore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.findBrokenPair, m.chooseAddresses, m.checkPorts, m.chooseMount, m.chooseBackup} {
+		for _, stage := range []action{m.awaitJoins, m.findStore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.findBrokenPair, m.chooseAddresses, m.checkPorts, m.chooseKey, m.chooseMount, m.chooseBackup} {
 			if err := stage(ctx); err != nil {
 				return err
 			}
@@ -144,7 +146,7 @@ func (m *machine) checkMembership() error {
 // chooseDisks selects the given disks. Without any, it selects those in the settings.
 func (m *machine) chooseDisks(context.Context) error {
 	h, dirs := m.host, m.opt.Disks
-	wasWitness := slices.ContainsFunc(h.disks(), func(d disk) bool { return joined(d.dir) && h.settings.Get(d.table(), "witness") == "true" })
+	wasWitness := h.isWitness()
 	if wasWitness && !m.opt.Witness && len(dirs) > 0 {
 		return fault.Usage.Errorf("this host is the witness; run 'pillarbox retire %s' before it becomes a server", h.name)
 	}

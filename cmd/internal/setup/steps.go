@@ -17,6 +17,7 @@ import (
 
 func (m *machine) addSteps(ctx context.Context) {
 	h := m.host
+	m.addKey()
 	if m.joining {
 		m.addJoin()
 	}
@@ -31,7 +32,7 @@ func (m *machine) addSteps(ctx context.Context) {
 	} else if h.settings.Changed() {
 		m.add("write "+settingsFile, func(context.Context) error { return h.settings.Save() })
 	}
-	if m.founding && m.store.dir == "" && !joined(h.monDir()) {
+	if m.isNew() {
 		m.add("create a cluster", m.createCluster)
 	}
 	m.old.addBeforeJoin()
@@ -72,7 +73,7 @@ func (m *machine) addSteps(ctx context.Context) {
 	if m.founding || m.opt.Token != nil || len(m.newDisks()) == 0 && m.opt.Replace == "" && !onlyBackup {
 		m.add("create a token for the next machine", func(ctx context.Context) error {
 			token, err := call(ctx, m.cluster, monop.TokenCreate, moncmd.NewToken{Role: pki.Host})
-			m.Token, m.KeyFile = &token, h.settings.Get("mount", "key-file")
+			m.Token, m.KeyFile, m.Witness = &token, h.settings.Get("mount", "key-file"), h.isWitness()
 			return err
 		})
 	}
