@@ -154,6 +154,8 @@ func (p *Pull) Report(err error) {
 	if p.done != nil {
 		p.done <- err
 	} else if err != nil {
+		p.g.mu.Lock()
+		defer p.g.mu.Unlock()
 		p.g.send(p.message(raftpb.MsgSnapStatus, p.g.set.member(), p.from, p.term))
 	}
 }

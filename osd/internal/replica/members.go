@@ -131,7 +131,7 @@ func (g *Group) postEntries(late bool) {
 }
 
 // send passes a message to the network. A snapshot message carries no state, because its
-// receiver fetches that.
+// receiver fetches that. Called with mu held.
 func (g *Group) send(m *raftpb.Message) {
 	if g.set.hung.Load() {
 		return
