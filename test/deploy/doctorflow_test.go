@@ -110,7 +110,11 @@ func (p *patient) traceDovecotDelivery() {
 		edited(postfixUsers, "$a zoe@example.org yes", "LMTP server has no such user"),
 		reloaded(edited(dovecotFile, "/^user = postfix/d", "postfix may not connect")),
 		reloaded(edited(dovecotFile, "s,home=/mail/,home=/srv/,", "no running Dovecot of this host uses the store")),
+		reloaded(edited(dovecotFile, "s,~/Maildir,~/mail,", "is in /mail/example.org/alice/Maildir, but this host would create")),
+		mistake{"chown 5001:5001 /mail/example.org/alice/Maildir", "chown 5000:5000 /mail/example.org/alice/Maildir", []string{"as UID 5000, which may not write"}},
+		fixable("nsenter -m -t $(cat /run/dovecot/master.pid) sh -c 'mount --make-rprivate /; umount -il /mail'", "does not see the mount"),
 	)
+	p.run("install -d -o 5000 /mail/example.org/zoe; pillarbox doctor | grep 'this host refuses: zoe@example.org'; rmdir /mail/example.org/zoe")
 }
 
 func (p *patient) traceSystemUser() {

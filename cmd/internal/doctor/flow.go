@@ -99,6 +99,9 @@ func (h *Host) runningDovecot(ctx context.Context, server mailServer, r *Result)
 	if r.failed(err) || !requireRunning(ctx, server, instance != nil, r) {
 		return nil
 	}
+	if !d.ServesLogins() {
+		r.examined("delivery only (Dovecot serves neither IMAP nor POP3)")
+	}
 	for _, p := range d.Paths() {
 		if p.Kind == dovecot.Mail && p.Personal() && p.Inside("protocol") {
 			r.unknown("%s may name another inbox than the one that doveadm reports", p.Setting)

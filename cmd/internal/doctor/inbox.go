@@ -5,8 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os/user"
 	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
 
+	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/program"
 )
@@ -44,4 +49,72 @@ func (t *tracer) checkDerivedInbox(ctx context.Context, user, inbox string) erro
 		return fmt.Errorf("PAM may not know %s, who is no system user and has never opened %s; log in as that user", user, inbox)
 	}
 	return err
+}
+
+// checkAccess requires that the running Dovecot sees a user's inbox in the store, and may write or create it.
+func (t *tracer) checkAccess(ctx context.Context, name, inbox string) error {
+	if !t.host.inStore(inbox) {
+		return nil
+	}
+	dir := nearestExisting(resolve(inbox))
+	if master, err := t.dovecot.Master(); err != nil {
+		return err
+	} else if !master.Sees(dir) {
+		t.result.fix("systemctl restart dovecot", "The running Dovecot does not see the mount.")
+	}
+	entry, err := program.Output(ctx, "doveadm", "user", "-u", "--", name)
+	if err != nil {
+		return err
+	}
+	owner, err := mailOwner(t.dovecot.WithUser(entry))
+	if err != nil {
+		return fmt.Errorf("the owner of the mail of %s: %w", name, err)
+	}
+	if denied(ctx, owner, "-w", dir, t.result) {
+		t.result.advise("Give the user the same UID on every mail host, or correct the directory's owner.",
+			"Dovecot serves %s as UID %d, which may not write to %s.", name, owner.Uid, dir)
+	}
+	return nil
+}
+
+// mailOwner returns the credentials of a user's mail processes. The settings have names or numbers.
+func mailOwner(d *dovecot.Settings) (*syscall.Credential, error) {
+	ids := []string{d.Value("uid")}
+	if u, err := user.Lookup(ids[0]); err == nil {
+		ids[0] = u.Uid
+	}
+	others := strings.Fields(strings.ReplaceAll(d.Value("access_groups"), ",", " "))
+	for _, group := range append([]string{d.Value("gid")}, others...) {
+		if g, err := user.LookupGroup(group); err == nil {
+			group = g.Gid
+		}
+		ids = append(ids, group)
+	}
+	return credentialOf(ids)
+}
+
+func nearestExisting(path string) string {
+	for _, err := stat(path); errors.Is(err, fs.ErrNotExist); _, err = stat(path) {
+		path = filepath.Dir(path)
+	}
+	return path
+}
+
+// mailElsewhere returns an account's inbox, if a delivery to mailbox would create a second one.
+func mailElsewhere(account, mailbox string) string {
+	exists := func(path string) bool { return nearestExisting(path) == path }
+	if account == "" || exists(mailbox) || isFolder(mailbox) {
+		return ""
+	}
+	for _, name := range append([]string{".", "mail", "maildir"}, mailDirectories...) {
+		if dir := filepath.Join(account, name); exists(dir+"/cur") || exists(dir+"/mailboxes/INBOX") {
+			return dir
+		}
+	}
+	return ""
+}
+
+func isFolder(mailbox string) bool {
+	name := filepath.Base(mailbox)
+	return strings.HasPrefix(name, ".") && !slices.Contains(mailDirectories, name)
 }

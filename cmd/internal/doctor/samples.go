@@ -15,6 +15,7 @@ const tracedPerSource = 10
 // sample is an address to trace, or the name of a system user.
 type sample struct {
 	address string
+	account string // its directory in the store, if known
 	// listed is set for an entry of Postfix's tables. Other addresses are guessed from a directory, which may have no user.
 	listed bool
 }
@@ -32,7 +33,7 @@ func sampleMailboxes(mailboxes []postfix.Mailbox) []sample {
 		if !shapes[shape] {
 			group, shapes[shape] = " "+shape, true // sorts before the domains
 		}
-		groups[group] = append(groups[group], sample{box.Address, true})
+		groups[group] = append(groups[group], sample{address: box.Address, listed: true})
 	}
 	return takeInTurn(groups)
 }
@@ -62,7 +63,7 @@ func (h *Host) sampleStore(r *Result) []sample {
 				address = users[i].name
 			}
 			_, domain, _ := strings.Cut(address, "@")
-			groups[domain] = append(groups[domain], sample{address: address})
+			groups[domain] = append(groups[domain], sample{address: address, account: account})
 		}
 	}
 	return takeInTurn(groups)

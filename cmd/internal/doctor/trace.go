@@ -26,9 +26,10 @@ type tracer struct {
 	postfix postfix.Settings  // nil for Exim
 	dovecot *dovecot.Instance // nil unless it runs and uses the store
 
-	routed   int    // addresses that the server accepts for delivery
-	traced   int    // addresses that reach their inbox
-	obstacle string // why the last address that is not a problem could not be traced
+	routed   int      // addresses that the server accepts for delivery
+	traced   int      // addresses that reach their inbox
+	refused  []string // guessed addresses that a server does not know
+	obstacle string   // why the last address that is not a problem could not be traced
 }
 
 func (t *tracer) traceAll(ctx context.Context, samples []sample) {
@@ -38,6 +39,11 @@ func (t *tracer) traceAll(ctx context.Context, samples []sample) {
 			continue
 		}
 		seen[s.address] = true
+		for _, same := range samples {
+			if same.address == s.address {
+				s.account = cmp.Or(s.account, same.account)
+			}
+		}
 		if t.result.failed(t.trace(ctx, s)) {
 			return // the other addresses would repeat the error
 		}
@@ -50,6 +56,9 @@ func (t *tracer) conclude() {
 		r.unknown("no address could be traced: %s", cmp.Or(t.obstacle, "deliver a message, and run doctor again"))
 	} else if t.traced > 1 {
 		r.examined("and %d more", t.traced-1)
+	}
+	if t.routed > 0 && len(t.refused) > 0 {
+		t.result.examined("accounts whose address this host refuses: %s", strings.Join(t.refused, " "))
 	}
 }
 
@@ -84,6 +93,8 @@ func (t *tracer) trace(ctx context.Context, s sample) error {
 func (t *tracer) noUser(s sample, advice, format string, args ...any) {
 	if t.obstacle = fmt.Sprintf(format, args...); s.listed {
 		t.result.advise(advice, "%s.", t.obstacle)
+	} else {
+		t.refused = append(t.refused, s.address)
 	}
 }
 
@@ -93,6 +104,8 @@ const addDovecotUser = "Add the user to Dovecot, or remove the address from virt
 func (t *tracer) arrive(s sample, mailbox string) {
 	if !t.host.inStore(mailbox) {
 		t.result.advise(importFirst+" Then correct the path, and reload the mail servers.", "The mail of %s is in %s, which is outside the store.", s.address, mailbox)
+	} else if other := mailElsewhere(s.account, mailbox); other != "" {
+		t.result.advise("Give every mail host the same paths, and reload its mail servers.", "The mail of %s is in %s, but this host would create %s.", s.address, other, mailbox)
 	} else if t.traced++; t.traced == 1 {
 		t.result.examined("%s to %s", s.address, mailbox)
 	}
@@ -130,7 +143,7 @@ func (t *tracer) traceDovecot(ctx context.Context, s sample) error {
 			return err
 		} else if inbox != "" {
 			t.arrive(s, inbox)
-			return nil
+			return t.checkAccess(ctx, user, inbox)
 		}
 	}
 	t.noUser(s, addDovecotUser, "Dovecot has no user for %s", s.address)
@@ -166,6 +179,8 @@ func (t *tracer) inboxes(ctx context.Context, users []string, wanted func(string
 			if wanted(inbox) {
 				t.result.failed(t.checkDerivedInbox(ctx, user, inbox))
 			}
+		} else if inbox != "" && wanted(inbox) {
+			t.result.failed(t.checkAccess(ctx, user, inbox))
 		}
 		if inbox != "" {
 			if list = append(list, inbox); wanted(inbox) {
@@ -196,8 +211,7 @@ func (t *tracer) traceFile(ctx context.Context, s sample, route postfix.Route) e
 		}
 	}
 	receives := func(inbox string) bool {
-		isFolder := strings.HasPrefix(filepath.Base(route.Target), ".") && !slices.Contains(mailDirectories, filepath.Base(route.Target))
-		return samePlace(route.Target, inbox) || isFolder && samePlace(filepath.Dir(route.Target), inbox)
+		return samePlace(route.Target, inbox) || isFolder(route.Target) && samePlace(filepath.Dir(route.Target), inbox)
 	}
 	switch inboxes, err := t.inboxes(ctx, users, receives); {
 	case err != nil:
@@ -225,10 +239,7 @@ func (t *tracer) checkMailbox(ctx context.Context, route postfix.Route) error {
 	if err != nil {
 		return fmt.Errorf("the owner of %s: %w", route.Target, err)
 	}
-	dir := filepath.Join(route.Target, "new")
-	for _, err := stat(dir); errors.Is(err, fs.ErrNotExist); _, err = stat(dir) {
-		dir = filepath.Dir(dir)
-	}
+	dir := nearestExisting(filepath.Join(route.Target, "new"))
 	if denied(ctx, owner, "-w", dir, t.result) {
 		t.result.advise(program.Line("Create the user's home with the owner %s, or correct the permissions.", route.UID+":"+route.GID),
 			"%s cannot deliver to %s, because UID %s may not write to %s.", t.server, route.Target, route.UID, dir)

@@ -4,10 +4,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -33,22 +33,19 @@ func (s *Instance) EditedFile() (edited string, _ error) {
 // loadTime returns the start of the newest config process. It reads the files, and a reload replaces it.
 // Without such a process, the result is the time of the boot.
 func (s *Instance) loadTime() (time.Time, error) {
-	const name, parent, start = 1, 3, 21 // fields of /proc/PID/stat
 	const tick = 10 * time.Millisecond
-	master, err := os.ReadFile(filepath.Join(filepath.Dir(s.socket), "master.pid"))
+	master, err := s.Master()
+	if err != nil {
+		return time.Time{}, err
+	}
+	all, err := procfs.AllProcs()
 	if err != nil {
 		return time.Time{}, err
 	}
 	var newest time.Duration
-	files, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is well-formed
-	for _, file := range files {
-		text, _ := os.ReadFile(file) // the process may have ended
-		if f := strings.Fields(string(text)); len(f) > start && f[name] == "(config)" && f[parent] == strings.TrimSpace(string(master)) {
-			ticks, err := strconv.ParseInt(f[start], 10, 64)
-			if err != nil {
-				return time.Time{}, err
-			}
-			newest = max(newest, time.Duration(ticks+1)*tick)
+	for _, p := range all {
+		if stat, ended := p.Stat(); ended == nil && stat.Comm == "config" && stat.PPID == master.PID {
+			newest = max(newest, time.Duration(stat.Starttime+1)*tick)
 		}
 	}
 	var uptime unix.Timespec

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -38,6 +40,23 @@ func (d *Settings) Instance(ctx context.Context) (*Instance, error) {
 		return nil, err
 	}
 	return &Instance{d, socket}, conn.Close()
+}
+
+// Master returns the server's master process.
+func (s *Instance) Master() (*Server, error) {
+	text, err := os.ReadFile(filepath.Join(filepath.Dir(s.socket), "master.pid"))
+	if err != nil {
+		return nil, err
+	}
+	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	return &Server{PID: pid, Settings: s.Settings}, err
+}
+
+// ServesLogins reports whether IMAP or POP3 is enabled.
+func (d *Settings) ServesLogins() bool {
+	return !slices.ContainsFunc(d.List, func(s Setting) bool {
+		return s.Name == "protocols" && !strings.Contains(s.Value, "imap") && !strings.Contains(s.Value, "pop3")
+	})
 }
 
 // InboxPath asks the running server where a user's inbox is, and returns "" for an unknown user.
