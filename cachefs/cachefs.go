@@ -34,6 +34,7 @@ type FS struct {
 	ahead  *ahead             // nil: no messages are read ahead
 	wg     sync.WaitGroup     // uploads and prefetches
 
+	mutable mutableFiles
 	shared  shared
 	forgets atomic.Bool // Forget will be called
 
@@ -164,7 +165,7 @@ func (fs *FS) RemoveXattr(ctx context.Context, c objstore.RemoveXattr) error {
 // putBlock stores objstore.ChunkSize bytes of a file, at a multiple of that, as new
 // chunks of the size that their pool wants.
 func (fs *FS) putBlock(ctx context.Context, ino objstore.Ino, off uint64, data []byte) (ids []objstore.ChunkID, each uint32, err error) {
-	if each, err = fs.store.ChunkSize(ctx, ino); err != nil {
+	if each, err = fs.store.ChunkSize(fs.mutable.mark(ctx, ino), ino); err != nil {
 		return nil, 0, fmt.Errorf("cut inode %v into chunks: %w", ino, err)
 	}
 	ids = make([]objstore.ChunkID, len(data)/int(each))
@@ -183,7 +184,7 @@ func (fs *FS) putBlock(ctx context.Context, ino objstore.Ino, off uint64, data [
 func (fs *FS) putChunk(ctx context.Context, ino objstore.Ino, off uint64, data []byte) (objstore.ChunkID, error) {
 	fs.upSem <- struct{}{}
 	defer func() { <-fs.upSem }()
-	id, err := fs.store.NewChunk(ctx, ino, uint32(off/objstore.ChunkSize))
+	id, err := fs.store.NewChunk(fs.mutable.mark(ctx, ino), ino, uint32(off/objstore.ChunkSize))
 	if err != nil {
 		return id, fmt.Errorf("name a chunk of inode %v: %w", ino, err)
 	}

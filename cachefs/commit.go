@@ -290,7 +290,7 @@ func (pl *planner) plan() error {
 	}
 	pl.chunk = objstore.ChunkSize
 	if pl.s.size > objstore.MinChunkSize {
-		n, err := pl.f.fs.store.ChunkSize(pl.ctx, pl.f.ino)
+		n, err := pl.f.fs.store.ChunkSize(pl.f.fs.mutable.mark(pl.ctx, pl.f.ino), pl.f.ino)
 		if err != nil {
 			return err
 		}

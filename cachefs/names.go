@@ -17,6 +17,7 @@ func (fs *FS) Lookup(ctx context.Context, dir objstore.Ino, name string) (objsto
 	if err != nil || a.Mode&objstore.ModeType != objstore.ModeRegular {
 		return a, err
 	}
+	fs.mutable.note(name, a.Ino)
 	fs.ahead.looked(dir, name, a.Ino)
 	f := fs.table.get(a.Ino)
 	if f != nil {
@@ -78,6 +79,7 @@ func (fs *FS) withCurrentAttrs(ctx context.Context, read func() ([]objstore.DirE
 		if a == nil || a.Mode&objstore.ModeType != objstore.ModeRegular {
 			continue
 		}
+		fs.mutable.note(list[i].Name, a.Ino)
 		if f := fs.table.get(a.Ino); f != nil {
 			f.overlay(a)
 		}
@@ -127,6 +129,7 @@ func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Ha
 		return objstore.Attr{}, nil, err
 	}
 	fs.named.set(r.Attr.Ino, false)
+	fs.mutable.note(c.Name, r.Attr.Ino)
 	h, err := fs.open(ctx, r.Attr.Ino, &r.Attr)
 	if err != nil {
 		return objstore.Attr{}, nil, err
@@ -148,6 +151,7 @@ func (fs *FS) Link(ctx context.Context, c objstore.Link) (objstore.Attr, error) 
 		return objstore.Attr{}, err
 	}
 	defer fs.release(f)
+	fs.mutable.note(c.Name, c.Ino)
 	if f.isOrphan() {
 		if err := f.flush(ctx, objstore.Ordered); err != nil {
 			return objstore.Attr{}, err
@@ -228,6 +232,7 @@ func (fs *FS) Rename(ctx context.Context, c objstore.Rename) error {
 	r, err := fs.store.Apply(ctx, c, fs.promise())
 	if err == nil && !r.Attr.IsDir() {
 		fs.named.set(r.Attr.Ino, true)
+		fs.mutable.note(c.NewName, r.Attr.Ino)
 	}
 	if r.Orphan == 0 {
 		return err

@@ -12,8 +12,11 @@ import (
 // file moves the bodies of one file.
 func (r *run) file(ctx context.Context, f file) error {
 	return r.extents(ctx, f, func(list []objstore.Extent) error {
+		if f.onOSDs {
+			return r.bringBack(ctx, f, list)
+		}
 		for _, p := range chunkmove.Parts(list) {
-			if err := r.part(ctx, f, p); err != nil {
+			if err := r.part(ctx, r.storeFor(p.Chunk), f, p); err != nil {
 				return err
 			}
 		}
@@ -22,8 +25,8 @@ func (r *run) file(ctx context.Context, f file) error {
 }
 
 // part moves a chunk, as far as one change can.
-func (r *run) part(ctx context.Context, f file, p chunkmove.Part) error {
-	moved, err := r.mover.Move(ctx, r.storeFor(p.Chunk), f.ino, p)
+func (r *run) part(ctx context.Context, to chunkmove.Store, f file, p chunkmove.Part) error {
+	moved, err := r.mover.Move(ctx, to, f.ino, p)
 	var unreadable *chunkmove.ReadError
 	switch {
 	case errors.As(err, &unreadable):
@@ -35,12 +38,16 @@ func (r *run) part(ctx context.Context, f file, p chunkmove.Part) error {
 		r.lookAgain(true)
 		return nil
 	}
+	r.countMoved(p.Bytes)
+	return nil
+}
+
+func (r *run) countMoved(bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rep.Chunks++
-	r.rep.Bytes += p.Bytes
+	r.rep.Bytes += bytes
 	r.opt.Progress(min(r.rep.Bytes, r.total), r.total)
-	return nil
 }
 
 // poolChecked refuses new chunks in any pool but the target.

@@ -15,7 +15,10 @@ type Rewriter interface {
 	Replacement(old objstore.ChunkID) (objstore.ChunkID, error)
 }
 
-func (r *run) selects(id objstore.ChunkID) bool {
+func (r *run) selects(f file, id objstore.ChunkID) bool {
+	if f.onOSDs {
+		return r.opt.Map.OutsideOf(id) != nil
+	}
 	if r.opt.Rewrite != nil {
 		return r.opt.Rewrite.Selects(id)
 	}

@@ -18,6 +18,8 @@ const span = 1 << 30 // bytes of a file that are looked at in one go
 type file struct {
 	ino  objstore.Ino
 	path string
+
+	onOSDs bool // see staysOnOSDs
 }
 
 // entries calls fn for everything in a directory.
@@ -100,8 +102,12 @@ func (r *run) walk(ctx context.Context, dir objstore.Ino, path string, files cha
 		case objstore.ModeDir:
 			return r.walk(ctx, e.Ino, path, files)
 		case objstore.ModeRegular:
+			onOSDs, err := r.staysOnOSDs(ctx, e)
+			if err != nil {
+				return fmt.Errorf("%s: %w", path, err)
+			}
 			select {
-			case files <- file{e.Ino, path}:
+			case files <- file{e.Ino, path, onOSDs}:
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
@@ -134,7 +140,7 @@ func (r *run) extents(ctx context.Context, f file, fn func(list []objstore.Exten
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.path, err)
 		}
-		kept := slices.DeleteFunc(slices.Clone(list), func(e objstore.Extent) bool { return e.Kind != objstore.Pooled || !r.selects(e.Chunk) })
+		kept := slices.DeleteFunc(slices.Clone(list), func(e objstore.Extent) bool { return e.Kind != objstore.Pooled || !r.selects(f, e.Chunk) })
 		if len(kept) > 0 {
 			if err := fn(kept); err != nil {
 				return err

@@ -66,6 +66,8 @@ type Client struct {
 	osds    Router
 	session objstore.Session
 
+	coverage atomic.Pointer[shipCoverage]
+
 	mapMu   sync.Mutex // held while the map is replaced; before peersMu
 	now     atomic.Pointer[epoch]
 	leaders sync.Map // meta placement group (uint32) -> OSD that last was its leader (int)

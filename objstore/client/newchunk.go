@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"pillarbox/internal/core/mutable"
 	"pillarbox/objstore"
 )
 
@@ -58,11 +59,15 @@ func (c *Client) chosenPool(ctx context.Context, ino objstore.Ino) (int, error) 
 }
 
 // inside is the pool for a volume's bodies where a rule chose one: the store's own
-// first data pool, if that is outside and the bodies are not sealed.
+// first data pool, if that is outside and the bodies are not sealed or are of a mutable file.
 func (c *Client) inside(ctx context.Context, chosen int, vol objstore.VolumeID) (int, error) {
 	e := c.now.Load()
 	if p := e.Pool(chosen); p == nil || p.Outside == nil {
 		return chosen, nil
+	}
+	local := firstOSDPool(e.Map)
+	if local != nil && mutable.IsMarked(ctx) && !c.shippingOmitsBodies(ctx) {
+		return local.ID, nil
 	}
 	if c.opt.Sealed != nil {
 		sealed, err := c.opt.Sealed(ctx, vol)
@@ -70,10 +75,8 @@ func (c *Client) inside(ctx context.Context, chosen int, vol objstore.VolumeID) 
 			return chosen, err
 		}
 	}
-	for _, p := range e.Pools {
-		if p.Kind == objstore.DataPool && p.Outside == nil {
-			return p.ID, nil
-		}
+	if local != nil {
+		return local.ID, nil
 	}
 	return 0, fmt.Errorf("volume %d is not encrypted, and all data pools are external: %w", vol, objstore.NotPermitted)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/mutable"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -24,11 +25,13 @@ type filling struct {
 	Builder
 	p    *Packer
 	must bool // it is stored however little there is: it makes room for a pack to go
+
+	mutable *mutable.Search
 }
 
 // volume empties the packs of a volume that are low, and packs its small bodies.
 func (p *Packer) volume(ctx context.Context, vol objstore.VolumeID, low []objstore.ChunkID) error {
-	f := &filling{p: p}
+	f := &filling{p: p, mutable: mutable.NewSearch(vol)}
 	f.Builder = Builder{Target: externalOnly{p.opt.Store, p.opt.Outside}, Volume: vol, Stored: f.stored}
 	switch _, err := f.Target.NewChunk(ctx, objstore.PackIno(vol), objstore.PackIndex(1, 1)); {
 	case errors.Is(err, errInside) || errors.Is(err, objstore.NoKey) || objstore.Gone(err):
@@ -129,6 +132,9 @@ func (f *filling) file(ctx context.Context, ino objstore.Ino) error {
 	if err != nil || time.Since(time.Unix(0, a.Mtime)) < f.p.opt.After {
 		return err
 	}
+	if stays, err := f.isMutable(ctx, ino); stays || err != nil {
+		return err
+	}
 	list, err := f.p.opt.Store.Extents(ctx, ino, 0, objstore.PackSpan)
 	if err != nil {
 		return err
@@ -146,6 +152,16 @@ func (f *filling) file(ctx context.Context, ino objstore.Ino) error {
 		}
 	}
 	return nil
+}
+
+// isMutable reads the volume's directories on its first call.
+func (f *filling) isMutable(ctx context.Context, ino objstore.Ino) (_ bool, err error) {
+	for err == nil && !f.mutable.Done() {
+		err = f.mutable.Step(func(dir objstore.Ino, after uint64, limit int) ([]objstore.DirEntry, error) {
+			return f.p.opt.Store.ReadDir(ctx, dir, after, limit, false)
+		})
+	}
+	return f.mutable.Found(ino), err
 }
 
 // stored counts a pack.

@@ -334,6 +334,9 @@ func (r *request) advance(s *scan, visit func(objstore.ColdFile) bool) error {
 
 // search looks for due extents in one batch. It ends at the first that needs a pack.
 func (r *request) search(vol objstore.VolumeID, s *scan) error {
+	if s.mutable != nil && !s.mutable.Done() {
+		return r.searchMutable(s)
+	}
 	err := r.advance(s, func(f objstore.ColdFile) bool {
 		s.due, s.merge = true, slices.ContainsFunc(f.Extents, objstore.Extent.Packable)
 		return !s.merge
@@ -342,6 +345,18 @@ func (r *request) search(vol objstore.VolumeID, s *scan) error {
 		s.listing, s.after = true, objstore.MakeIno(vol, 0)
 	}
 	return err
+}
+
+// searchMutable reads one page of a directory.
+func (r *request) searchMutable(s *scan) error {
+	defer r.checkTime()
+	return r.store.View(r.pg, func(v volume.View) error {
+		return s.mutable.Step(func(dir objstore.Ino, after uint64, limit int) ([]objstore.DirEntry, error) {
+			entries, err := volume.ReadDir(v, dir, after, limit, false)
+			r.budget -= 1 + len(entries)
+			return entries, err
+		})
+	})
 }
 
 // list fills a page. It leaves s.after at 0 at the end of the volume.

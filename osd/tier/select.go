@@ -3,6 +3,7 @@ package tier
 import (
 	"time"
 
+	"pillarbox/internal/core/mutable"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -18,6 +19,9 @@ type selection struct {
 	sparse map[objstore.ChunkID]bool // packs that have lost too many files
 	merge  bool                      // the scan writes a pack, which takes in the small ones
 	erase  bool                      // a pack is sparse if it has lost any file
+
+	mutable *mutable.Search // the files that stay on the OSDs; nil unless pool is external
+	cm      *objstore.Map
 }
 
 // cutoffAt returns the newest modification time that is cold. It advances in steps of the
@@ -29,6 +33,9 @@ func cutoffAt(now time.Time, rule objstore.TierRule, vol objstore.VolumeID) time
 
 func newSelection(v volume.View, m *objstore.Map, vol objstore.VolumeID, rule objstore.TierRule, cutoff time.Time, erase bool) (selection, error) {
 	s := selection{erase: erase, pool: rule.Pool, small: rule.SmallOnly, cutoff: cutoff.UnixNano(), sparse: map[objstore.ChunkID]bool{}}
+	if m.Pool(rule.Pool).Outside != nil {
+		s.mutable, s.cm = mutable.NewSearch(vol), m
+	}
 	packs, err := volume.Packs(v, vol)
 	for _, p := range packs {
 		files, _, _ := p.ID.Pack()
@@ -51,6 +58,8 @@ func (s *selection) wants(file *objstore.Attr, e objstore.Extent) bool {
 	cold := file.Mtime <= s.cutoff
 	_, size, packed := e.Chunk.Pack()
 	switch {
+	case s.mutable != nil && s.mutable.Found(file.Ino) && s.cm.OutsideOf(e.Chunk) == nil:
+		return false
 	case packed && e.Packable():
 		here := e.Chunk.Pool() == s.pool
 		if s.small && !here {

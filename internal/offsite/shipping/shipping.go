@@ -206,6 +206,11 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 	if err != nil {
 		return fmt.Errorf("open pool %q: %w", s.Pool.Name, err)
 	}
+	if mirror := src.CatchUp != nil; !mirror {
+		if err := s.AnnounceCoverage(ctx, localOSD{src.OSD}); err != nil { // a full store must still start
+			s.log.Warn("cannot record --ship-bodies in the store; indexes and UID lists follow the earlier setting until the next start", "err", err)
+		}
+	}
 	shipper := ship.Start(ctx, src.Log, ship.Options{
 		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log, Release: releaser(src),
 		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) }, Clock: src.OSD.RetentionClock(),
