@@ -36,6 +36,7 @@ func (m *Monitor) cmdCoverageReport(ctx context.Context, req moncmd.Uncovered) (
 // count from the shipper, it warns about all file data in OSD pools.
 func (m *Monitor) noteCoverage(ctx context.Context, st *Status, cm *objstore.Map) error {
 	if !cm.HasFlag(objstore.FlagShipped) {
+		noteUnshipped(st, cm)
 		return nil
 	}
 	record, err := db.ReadRecord[coverageRecord](ctx, database{m}, keyCoverage, clientv3.WithSerializable())

@@ -26,7 +26,7 @@ func rebuildCommand() *cli.Command {
 			"Without PATH, it restores a whole store or a copy of one account. DIR must be empty or hold an interrupted restore, which then resumes. Afterwards, run " +
 			"'pillarbox up' with the usual options. Restoring the store from shipped data fences the old host: it stops if it " +
 			"is running and cannot serve the store again. Restoring a backup does not affect the live store. " +
-			"Nor does a restore into a cluster, which continues where it was interrupted.",
+			"Nor does a restore into a cluster, unless you add --take-over. It also continues where it was interrupted.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "from", Usage: "pool configuration `FILE`, as passed to --pool, or the location of backups"},
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
@@ -35,6 +35,7 @@ func rebuildCommand() *cli.Command {
 			versionsAtFlag(),
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` to create"},
 			&cli.StringFlag{Name: "conf", Usage: "restore into the new, empty cluster whose admin credentials are in `DIR` (instead of --data)"},
+			&cli.BoolFlag{Name: "take-over", Usage: "with --conf and shipped data: leave the bodies in their external pools, give those pools to the cluster, and fence the old store for good"},
 			mapPoolFlag(),
 			&cli.StringSliceFlag{Name: "new-pool", Usage: "with --conf: the new, empty location of an external pool, as `NAME=FILE`"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "with PATH: list the missing messages; otherwise check the keys, metadata and every body that a restore needs, without fencing the old host (instead of --data)"},
@@ -59,6 +60,8 @@ func rebuildCommand() *cli.Command {
 				}
 			case c.IsSet("map-pool") || c.IsSet("new-pool"):
 				return usageError("--map-pool and --new-pool need --conf")
+			case c.Bool("take-over"):
+				return usageError("--take-over needs --conf")
 			case account && (data || dry):
 				return usageError("--account cannot be combined with --data or --dry-run")
 			case !account && data == dry:
@@ -113,7 +116,7 @@ func runRebuild(c *cli.Context) error {
 		if err := cmp.Or(err, layoutErr); err != nil {
 			return err
 		}
-		opt.Cluster = &restore.ClusterTarget{Access: access, Layouts: layouts}
+		opt.Cluster = &restore.ClusterTarget{Access: access, Layouts: layouts, TakeOver: c.Bool("take-over")}
 	}
 	defer interruptible(c)()
 	progress, began := restoreProgress(c, &opt), time.Now()
@@ -151,6 +154,8 @@ func rebuiltError(opt restore.Options, r restore.Result) error {
 			}
 		}
 		return failure(exitDamaged, "%s", strings.Join(parts, "; "))
+	case r.UncheckedFiles > 0 && opt.Cluster != nil:
+		return failure(exitFailure, "the cluster accepts mail, but %s in external pools could not be checked; run 'pillarbox verify'", plural.Count(r.UncheckedFiles, "file", "files"))
 	case r.UncheckedFiles > 0 && opt.Dir == "":
 		return failure(exitFailure, "%s could not be checked; give --pool NAME=FILE for each further external pool", plural.Count(r.UncheckedFiles, "file", "files"))
 	}
@@ -196,6 +201,10 @@ func rebuiltText(opt restore.Options, r restore.Result) string {
 			text += "not restored, because its data is missing: " + terminal.Quote(path) + "\n"
 		}
 		return text + fmt.Sprintf("restored %s, %s, in %s\n", plural.Count(r.Account.Files, "file", "files"), formatSize(r.Account.Bytes), terminal.Quote(opt.To))
+	case opt.Cluster != nil && opt.Cluster.TakeOver:
+		return text + fmt.Sprintf("restored store %s into cluster %s, which now accepts mail; bodies in external pools stay there.\n"+
+			"Mount it with --encrypt, and start 'pillarbox ship --take-over-after 10min'. Give both: --key-file %s --pool %s\n",
+			r.FSID, r.Cluster, shellQuote(opt.KeyFile), shellQuote(r.Pool+"="+opt.From))
 	case opt.Cluster != nil:
 		return text + fmt.Sprintf("restored store %s into cluster %s, which now accepts mail.\nMount it with --key-file %s, and give it a new location for log shipping.\n", r.FSID, r.Cluster, shellQuote(opt.KeyFile))
 	case opt.Dir == "" && backup:

@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/internal/core/units"
 	"pillarbox/internal/daemon"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/shipping"
@@ -14,7 +15,7 @@ func shipCommand() *cli.Command {
 	return &cli.Command{
 		Name: "ship", Usage: "run log shipping from a cluster to an external pool", ArgsUsage: " ",
 		Description: "Maintains a copy of the cluster's metadata in DIR and ships it for use by 'pillarbox " +
-			"restore', together with the small bodies and those in OSD pools. DIR starts empty. Run 'pillarbox set shipped' first, then run this command on one host. It runs in " +
+			"restore', together with the small bodies and those in OSD pools. DIR starts empty. Run 'pillarbox set shipped' first, then run this command on one host, or with --take-over-after on several. It runs in " +
 			"the foreground until Ctrl-C.",
 		Flags: append([]cli.Flag{
 			confFlag(),
@@ -24,6 +25,7 @@ func shipCommand() *cli.Command {
 			&cli.StringFlag{Name: "ship", Usage: "`NAME` of the pool for log shipping (default: the first --pool)"},
 			&cli.StringFlag{Name: "pack-after", Value: off, Usage: "pack small messages unmodified for `TIME` into larger objects and move them from the OSDs to the external pool, or off"},
 			&cli.BoolFlag{Name: "take-over", Usage: "if DIR is empty, continue the shipped data of another host, and fence that host"},
+			&cli.StringFlag{Name: "take-over-after", Value: off, Usage: "stand by while another host ships, and take over when none has shipped for `TIME`, such as 10min; or off"},
 			shipBodiesFlag(), retentionFlag(), shortenNowFlag(), metricsFlag(), metricsConfigFlag(),
 		}, logFlags()...),
 		Before: needs("data", "key-file"),
@@ -54,6 +56,11 @@ func parseShipper(c *cli.Context) (opt daemon.ShipperOptions, _ error) {
 	}
 	if opt.PackAfter, err = shipping.ParsePackAfter(c.String("pack-after")); err != nil {
 		return opt, err
+	}
+	if text := c.String("take-over-after"); text != off {
+		if opt.TakeOverAfter, err = units.ParseDuration(text); err != nil || opt.TakeOverAfter < daemon.MinTakeOverAfter {
+			return opt, usageError("--take-over-after %q: must be off, or a duration of %v or more, such as 10min", text, daemon.MinTakeOverAfter)
+		}
 	}
 	if opt.Retention, err = shipping.ParseRetention(c.String("retention")); err != nil {
 		return opt, err

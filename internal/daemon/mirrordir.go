@@ -3,8 +3,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
 	"time"
 
 	"pillarbox/internal/datadir"
@@ -42,10 +40,33 @@ func lockMirrorDir(path, fsid string) (d *datadir.Dir, err error) {
 	return d, nil
 }
 
+// bookmarksFile is the argument of mirror.Mirror.CheckHistory.
+const bookmarksFile = "bookmarks.json"
+
+// clearMirrorDir deletes the copy of a shipper that was fenced. It leaves any other directory unchanged.
+func clearMirrorDir(path string) error {
+	if !datadir.IsMirror(path) {
+		return nil
+	}
+	d := &datadir.Dir{Path: path}
+	if err := d.Lock(); err != nil {
+		return err
+	}
+	err := errors.Join(removeShipperFiles(d), durable.Replace(d.File(datadir.RebuildMark), nil))
+	if err == nil {
+		err = d.Remove(datadir.MirrorMark)
+	}
+	return errors.Join(err, d.Unlock())
+}
+
+func removeShipperFiles(d *datadir.Dir) error {
+	return d.Remove(ship.StateFile, ship.PosFile, ship.PartsDir, bookmarksFile, datadir.OSDDir)
+}
+
 // openMirror opens the OSD that holds the copy of a cluster.
 func openMirror(ctx context.Context, dir *datadir.Dir, cm *objstore.Map, opt osd.Options) (_ *osd.OSD, err error) {
 	opt.Dir, opt.Follows = dir.File(datadir.OSDDir), true
-	if opt.Map, err = singleNodeMap(cm); err != nil {
+	if opt.Map, err = shipping.SingleNodeMap(cm); err != nil {
 		return nil, err
 	}
 	o, err := osd.Open(ctx, opt)
@@ -57,30 +78,9 @@ func openMirror(ctx context.Context, dir *datadir.Dir, cm *objstore.Map, opt osd
 
 // describeCluster describes the single-node store that is rebuilt from a cluster.
 func describeCluster(cm *objstore.Map, session uint64, created time.Time) (shipping.About, error) {
-	local, err := singleNodeMap(cm)
+	local, err := shipping.SingleNodeMap(cm)
 	return shipping.About{
 		FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, Created: created.UTC().Truncate(time.Second), Session: session,
 		Map: local, Layout: shipping.LayoutOf(cm),
 	}, err
-}
-
-// singleNodeMap returns the map of a single-node store that is rebuilt from the cluster.
-func singleNodeMap(cm *objstore.Map) (*objstore.Map, error) {
-	host, err := os.Hostname()
-	if err != nil {
-		return nil, fmt.Errorf("get the host name: %w", err)
-	}
-	m := cm.Clone()
-	m.Founder, m.Mons, m.Flags, m.Ratios = "", nil, nil, objstore.Ratios{}
-	m.Balancer, m.Site = objstore.Balancer{}, objstore.Site{}
-	m.OSDs = []objstore.OSDInfo{{ID: 0, Host: host, Weight: 1, Up: true, In: true}}
-	for i := range m.Pools {
-		p := &m.Pools[i]
-		p.Size, p.MinSize, p.Coding, p.Upmaps, p.Leaders, p.Class = 1, 1, nil, nil, nil, ""
-		p.PGs, p.FirstPGs, p.TargetPGs, p.PlacedPGs = p.InitialPGs(), 0, 0, 0
-	}
-	if !m.Allows(objstore.FeatureTrash) && !m.Allows(objstore.FeatureQuotas) { // from then on, the volumes need the format
-		m.Format = m.NeededFormat()
-	}
-	return m, m.Validate()
 }

@@ -55,6 +55,9 @@ type ShipperOptions struct {
 	Waiter    *service.Waiter // nil to fail if the cluster is unreachable
 	Ready     func()          // called when the shipper answers status requests
 	NoSocket  bool            // for the simulator, whose time a socket would stop
+
+	// TakeOverAfter, unless 0, makes this one of several shippers. It stands by until no other has shipped for so long.
+	TakeOverAfter time.Duration
 }
 
 // shipper keeps a local copy of a cluster's metadata and ships its log.
@@ -75,8 +78,26 @@ type shipper struct {
 }
 
 // RunShipper ships a cluster to an external pool.
-func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
-	defer func() { err = fault.Opening(err) }()
+func RunShipper(ctx context.Context, opt ShipperOptions) error {
+	if opt.TakeOverAfter > 0 {
+		return fault.Opening(runCandidate(ctx, opt))
+	}
+	return fault.Opening(runShipper(ctx, opt))
+}
+
+func checkShippedFlag(cm *objstore.Map) error {
+	if !cm.HasFlag(objstore.FlagShipped) {
+		return fmt.Errorf("run 'pillarbox set %s' first; otherwise mail hosts delete bodies from external pools that a rebuild may need", objstore.FlagShipped)
+	}
+	return nil
+}
+
+// fencedError ends a shipper after another host has claimed its pool.
+type fencedError struct{ error }
+
+func (e fencedError) Unwrap() error { return e.error }
+
+func runShipper(ctx context.Context, opt ShipperOptions) (err error) {
 	s := &shipper{opt: opt, started: time.Now(), pools: layer.NewMetrics()}
 	opt.Log.Info("connecting to the cluster", "conf", opt.Conf)
 	err = opt.Waiter.Retry(ctx, func() (err error) {
@@ -89,8 +110,8 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 	defer func() { err = errors.Join(err, s.cluster.Close()) }()
 	s.cluster.Describe(mon.Program{Kind: mon.ShipperClient, Place: opt.Dir, Version: version.String()})
 	cm := s.cluster.Map
-	if !cm.HasFlag(objstore.FlagShipped) {
-		return fmt.Errorf("run 'pillarbox set %s' first; otherwise mail hosts delete bodies from external pools that a rebuild may need", objstore.FlagShipped)
+	if err := checkShippedFlag(cm); err != nil {
+		return err
 	}
 	err = opt.Waiter.Retry(ctx, func() error {
 		keyCheck, err := stack.Connect(ctx, opt.Conf, stack.Options{KeyFile: opt.KeyFile, MetadataOnly: true, Log: opt.Log})
@@ -126,7 +147,7 @@ func RunShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		}
 	}()
 	s.mirror = mirror.New(s.osd, offsite.NewSource(s.cluster.Conns, cm), opt.Log)
-	if err := s.mirror.CheckHistory(dir.File("bookmarks.json")); err != nil {
+	if err := s.mirror.CheckHistory(dir.File(bookmarksFile)); err != nil {
 		return err
 	}
 	backend := s.cluster.Backend()
@@ -162,6 +183,11 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	var tasks sync.WaitGroup
 	ctx, stop := whileAccepted(ctx, s.cluster)
 	defer func() { err = stop(err); tasks.Wait() }()
+	if s.opt.TakeOverAfter > 0 {
+		if err := s.checkRecord(ctx); err != nil {
+			return err
+		}
+	}
 	tasks.Go(func() { s.reportState(ctx) })
 	begin := s.mirror.Begin
 	if s.ship.Unshipped() {
@@ -186,6 +212,9 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	tasks.Go(func() { s.ship.ReportLag(ctx, s.cluster.Member.Mons.Command, log) })
 	tasks.Go(func() { s.ship.ReportCoverage(ctx, s.cluster.Member.Mons.Command, log) })
 	tasks.Go(func() { s.ship.ReportShortenings(ctx, s.cluster.Member.Mons.Command) })
+	if s.opt.TakeOverAfter > 0 {
+		tasks.Go(func() { s.keepRecord(ctx) })
+	}
 	if s.opt.PackAfter > 0 {
 		// While this host holds a lease on an account, its mail host gets no delegation.
 		client, connectErr := stack.Connect(ctx, s.opt.Conf, stack.Options{KeyFile: s.opt.KeyFile, Pools: s.opt.Pools, Idle: time.Minute, Log: log})
@@ -199,7 +228,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 		}()
 	}
 	if cause := wait.For(ctx, s.ship.Fenced()); cause == nil {
-		return s.ship.FencedError()
+		return fencedError{s.ship.FencedError()}
 	} else if errors.Is(cause, objstore.NotPermitted) {
 		return cause
 	}
@@ -216,7 +245,7 @@ func (s *shipper) reportState(ctx context.Context) {
 				return
 			}
 		} else if l, ok := s.ship.Location(); ok && l != recorded {
-			if err = shipping.RecordShipped(ctx, s.reader.Client, l); err == nil {
+			if err = errors.Join(s.ship.AnnounceCoverage(ctx, s.reader.Client), shipping.RecordShipped(ctx, s.reader.Client, l)); err == nil {
 				recorded = l
 			}
 		}

@@ -21,6 +21,7 @@ func TestFirstCopySurvivesKill(t *testing.T) {
 	c.healthy(3)
 	osds := c.all[1:4]
 	_, with, ship := c.outside()
+	c.asAdmin("pool", "set", "/", "data") // or health would warn until the shipper runs
 	point, mount := c.mount("mx")
 	mail, random := coldMail{}, rand.NewChaCha8([32]byte{})
 	for i := range accounts * messages {

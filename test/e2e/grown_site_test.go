@@ -85,6 +85,8 @@ func startGrownSite(ctx context.Context, t *testing.T, o grownOptions) *grownSit
 	g.step("set the policies", g.setPolicies)
 	if o.standby {
 		g.step("start the standby", g.startStandby)
+	} else if o.bucket && !o.lastRelease { // or health warns
+		g.startShippers("s3")
 	}
 	g.load = newGrownLoad(ctx, g.ledger, g.mailHosts())
 	t.Cleanup(g.load.stop)

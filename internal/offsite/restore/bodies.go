@@ -67,6 +67,14 @@ func fetchAll(ctx context.Context, b *batch) error {
 	return b.fetch(ctx, func(objstore.ChunkID) bool { return true })
 }
 
+// fetchFromOSDPools leaves the bodies of a shipped store's external pools where they are.
+func fetchFromOSDPools(ctx context.Context, b *batch) error {
+	if err := b.locate(ctx); err != nil {
+		return err
+	}
+	return b.fetch(ctx, func(id objstore.ChunkID) bool { return b.from.found == nil || b.from.isCopied(id) })
+}
+
 // fetch copies the selected chunks, unless they are known to be lost or unreachable.
 func (b *batch) fetch(ctx context.Context, selected func(objstore.ChunkID) bool) error {
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(b.chunks)), func(id objstore.ChunkID) bool { return b.lost[id] != nil || b.unchecked[id] || !selected(id) })
@@ -114,14 +122,10 @@ func (b *batch) searchPool(ctx context.Context, p *objstore.Pool, unseen map[obj
 	if err != nil {
 		return err
 	}
-	err = pool.Each(ctx, store, func(o pool.Object) error {
-		if id, ok := pool.ParseName(o.Name); ok {
-			delete(unseen, id)
-		}
-		return nil
-	})
-	if err != nil && !errors.Is(err, objstore.NotPermitted) {
-		return err
+	listed := b.r.listings.of(ctx, p, store)
+	maps.DeleteFunc(unseen, func(id objstore.ChunkID, _ bool) bool { return listed.has(id) })
+	if listed.err != nil && !errors.Is(listed.err, objstore.NotPermitted) {
+		return listed.err
 	}
 	// A listing can be stale or forbidden, so only a read proves that an object is missing.
 	return b.each(ctx, maps.Keys(unseen), func(ctx context.Context, id objstore.ChunkID) (_, _ error) {

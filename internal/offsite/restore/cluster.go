@@ -11,6 +11,7 @@ import (
 	"pillarbox/internal/offsite/site"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool"
 	"pillarbox/objstore/volume"
 )
 
@@ -18,6 +19,9 @@ import (
 type ClusterTarget struct {
 	site.Access
 	Layouts site.Layouts
+
+	// TakeOver fences the shipped store, and gives its external pools and its shipped data to the cluster.
+	TakeOver bool
 }
 
 // clusterSink holds the metadata of a few accounts at a time.
@@ -28,10 +32,22 @@ type clusterSink struct {
 	volumes int64
 }
 
-func (r *driver) restoreCluster(ctx context.Context, s *source) (err error) {
+func (r *driver) restoreCluster(ctx context.Context, s *source, location pool.Store) (err error) {
 	r.step("preparing the cluster")
+	access, inherited := r.opt.Cluster.Access, locations(nil)
+	if r.opt.Cluster.TakeOver {
+		if shipping.IsPast(location) {
+			return fault.Usage.Errorf("--take-over cannot be combined with --versions-at, because old versions are read-only")
+		}
+		if access.Pools, err = r.inheritedPools(s); err != nil {
+			return err
+		}
+		if inherited, err = r.openLocations(ctx, s, location); err != nil {
+			return err
+		}
+	}
 	c := &clusterSink{step: r.step}
-	if c.Cluster, err = site.Open(ctx, r.opt.Cluster.Access, r.opt.Log); err != nil {
+	if c.Cluster, err = site.Open(ctx, access, r.opt.Log); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
@@ -45,15 +61,18 @@ func (r *driver) restoreCluster(ctx context.Context, s *source) (err error) {
 	}
 	for _, p := range s.about.Map.Pools {
 		if s.found != nil && p.Outside != nil && p.Name != s.about.Pool && r.opt.Pools[p.Name] == "" {
-			return fault.Usage.Errorf("the bodies in external pool %s need --pool %[1]s=FILE", p.Name)
+			return errNeedsPool(p.Name)
 		}
 	}
-	origin := site.Origin{Source: s.id, Bytes: s.bytes, Map: originalMap(s.about), Session: s.about.Session, Users: s.about.S3, Backups: s.about.Backups, BackedUp: s.about.BackedUp}
-	if c.Restore, err = c.BeginRestore(ctx, origin, r.opt.Cluster.Layouts); err != nil {
+	if err := r.beginCluster(ctx, c, s); err != nil { // a refusal leaves the old store alone
 		return err
 	}
-	r.result.Cluster, r.result.Changes = c.Map().FSID, clusterChanges(s.about, c.Map())
-	if err = r.copy(ctx, s, c, fetchAll); err == nil {
+	if r.opt.Cluster.TakeOver {
+		err = r.inherit(ctx, c, s, inherited)
+	} else {
+		err = r.copy(ctx, s, c, fetchAll)
+	}
+	if err == nil {
 		err = c.Finish(ctx)
 	}
 	if err != nil {
@@ -66,6 +85,20 @@ func (r *driver) restoreCluster(ctx context.Context, s *source) (err error) {
 		}
 	}
 	return nil
+}
+
+func (r *driver) beginCluster(ctx context.Context, c *clusterSink, s *source) (err error) {
+	origin := site.Origin{
+		Source: s.id, Bytes: s.bytes, Map: originalMap(s.about), Session: s.about.Session, Users: s.about.S3, Backups: s.about.Backups, BackedUp: s.about.BackedUp,
+		Shipped: s.found != nil, TakeOver: r.opt.Cluster.TakeOver, SingleNode: s.about.Layout != nil && s.about.Layout.OSDs == 0,
+	}
+	if origin.TakeOver { // it revokes the owner's ID
+		origin.Source = strings.Replace(s.id, s.found.Mark.ID, fmt.Sprint("epoch ", s.found.Mark.Epoch), 1)
+	}
+	if c.Restore, err = c.BeginRestore(ctx, origin, r.opt.Cluster.Layouts); err == nil {
+		r.result.Cluster, r.result.Changes = c.Map().FSID, clusterChanges(s.about, c.Map())
+	}
+	return err
 }
 
 func viewerOf(keys volume.View) shipping.Viewer {

@@ -60,36 +60,45 @@ func (r *driver) restoreStore(ctx context.Context, s *source, location pool.Stor
 
 // takeOver fences the old host, and fills the directory with what it shipped.
 func (r *driver) takeOver(ctx context.Context, d *datadir.Dir, claimed *source, store pool.Store) (*source, error) {
-	if err := pool.Claim(ctx, store, claimed.about.FSID); err != nil {
-		return nil, fmt.Errorf("take the store over: %w", err)
-	}
-	state, err := claimed.found.Claim(ctx, d.Path, r.result.Pool)
+	state, err := r.claim(ctx, d, claimed, store)
 	if err != nil {
 		return nil, fmt.Errorf("take the store over: %w", err)
 	}
-	// The old host is fenced now, so this manifest has everything that it wrote.
-	s, err := r.findShipped(ctx, store)
-	for attempt := 1; attempt < manifestAttempts && errors.Is(err, ship.ErrStale); attempt++ { // another replica responded
-		s, err = r.findShipped(ctx, store)
-	}
+	s, err := r.findFenced(ctx, claimed, store)
 	if err != nil {
-		return nil, fmt.Errorf("the old host is fenced, but the rebuild must be repeated: %w", err)
+		return nil, err
 	}
-	if s.found.Mark.Epoch != claimed.found.Mark.Epoch {
-		return nil, fmt.Errorf("another rebuild of this store has just finished: %w", objstore.Fenced)
-	}
-	s.found.Taken = true
 	if err := r.fill(ctx, d, s); err != nil {
 		return nil, err
 	}
-	b, err := json.Marshal(s.about)
+	return s, s.continueAs(ctx, state, s.about)
+}
+
+// claim gives the pool's next epoch to a directory.
+func (r *driver) claim(ctx context.Context, d *datadir.Dir, s *source, store pool.Store) (*ship.State, error) {
+	refusal := pool.Claim(ctx, store, s.about.FSID)
+	switch mirror := r.opt.MirrorOf != ""; {
+	case refusal == nil && mirror:
+		return s.found.ClaimForCluster(ctx, d.Path, r.result.Pool, s.about.FSID)
+	case refusal == nil:
+		return s.found.Claim(ctx, d.Path, r.result.Pool)
+	case mirror || !errors.Is(refusal, objstore.NotPermitted):
+		return nil, refusal
+	}
+	// A cluster may have begun a takeover without finishing it.
+	owners, err := s.owners(ctx)
+	if err != nil || len(owners) == 1 {
+		return nil, errors.Join(refusal, err)
+	}
+	pools, err := r.openLocations(ctx, s, store)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.found.TakeOver(ctx, state, 0, b); err != nil {
-		return nil, fmt.Errorf("take the store over: %w", err)
+	state, err := s.found.Claim(ctx, d.Path, r.result.Pool)
+	if err != nil {
+		return nil, err
 	}
-	return s, nil
+	return state, pools.transfer(ctx, s, s.about.FSID)
 }
 
 // prepareDir creates and locks the directory. Of an interrupted restore, it keeps the OSD and the cursor.
@@ -177,14 +186,7 @@ func (r *driver) fill(ctx context.Context, d *datadir.Dir, s *source) (err error
 	if mirror {
 		return r.load(ctx, s, dst)
 	}
-	err = r.copy(ctx, s, dst, func(ctx context.Context, b *batch) error {
-		if err := b.locate(ctx); err != nil {
-			return err
-		}
-		// A shipped store leaves the bodies of external pools where they are.
-		return b.fetch(ctx, func(id objstore.ChunkID) bool { return s.found == nil || s.isCopied(id) })
-	})
-	if err != nil {
+	if err := r.copy(ctx, s, dst, fetchFromOSDPools); err != nil {
 		return err
 	}
 	return r.saveDamage(ctx, d, dst)

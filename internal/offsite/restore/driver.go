@@ -39,6 +39,7 @@ type driver struct {
 	survey   *ship.Survey // of shipped data
 	fallback *fallback    // may be nil
 	staged   bool         // the new store holds bodies of external pools that await upload
+	listings listings
 
 	mu         sync.Mutex // guards the following during a visit
 	result     Result
@@ -101,7 +102,7 @@ func (r *driver) copy(ctx context.Context, s *source, dst sink, fetch func(conte
 		if err == nil {
 			r.note(b, f)
 		}
-		return !f.Incomplete(), err
+		return !f.Incomplete() && f.UncheckedFiles == 0, err
 	})
 }
 

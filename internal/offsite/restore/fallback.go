@@ -38,7 +38,11 @@ func (r *driver) openFallback(ctx context.Context, s *source) (*fallback, error)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r.opt.Backup, err)
 	}
-	if about.FSID != s.about.FSID { // a location holds the backups of one store
+	owners, err := s.owners(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(owners, about.FSID) { // a location holds the backups of one store
 		return nil, fault.Foreign.Errorf("%s holds backups of store %s, but the shipped store is %s; give that store's backups", r.opt.Backup, about.FSID, s.about.FSID)
 	}
 	times, err := backups.Times(ctx)

@@ -69,7 +69,7 @@ type Result struct {
 }
 
 // Run restores a single-node store, a cluster, one account or missing mail. Only the rebuild of a
-// single-node store from shipped data fences the old host; all others leave the source unchanged.
+// single-node store from shipped data and ClusterTarget.TakeOver fence the old host; all others leave the source unchanged.
 func Run(ctx context.Context, opt Options) (_ Result, err error) {
 	defer func() {
 		if errors.Is(err, ship.ErrStale) {
@@ -110,7 +110,11 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 		r.result.Changes = changesOf(s.about, s.found == nil)
 	}
 	if opt.leavesOriginalWritable(s) {
-		opt.Log.Warn("the original store can still accept mail, which the restored one will lack; stop any surviving mail hosts, unless this is a drill")
+		advice := "stop any surviving mail hosts"
+		if opt.Cluster == nil || !opt.Cluster.TakeOver {
+			advice += ", unless this is a drill"
+		}
+		opt.Log.Warn("the original store can still accept mail, which the restored one will lack; " + advice)
 	}
 	switch {
 	case opt.Merge != nil:
@@ -118,7 +122,7 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 	case opt.Account != "":
 		err = r.restoreAccount(ctx, s)
 	case opt.Cluster != nil:
-		err = r.restoreCluster(ctx, s)
+		err = r.restoreCluster(ctx, s, location)
 	case opt.Dir != "":
 		err = r.restoreStore(ctx, s, location)
 	default:
@@ -131,5 +135,8 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 // A takeover stops a single-node store, but only the shipper of a cluster.
 func (o Options) leavesOriginalWritable(s *source) bool {
 	stops := s.found != nil && s.about.Layout != nil && s.about.Layout.OSDs == 0
-	return o.Cluster != nil || o.Dir != "" && o.MirrorOf == "" && !stops
+	if o.Cluster != nil {
+		return !o.Cluster.TakeOver || !stops
+	}
+	return o.Dir != "" && o.MirrorOf == "" && !stops
 }

@@ -31,6 +31,8 @@ type poolPlan struct {
 
 	filled      bool // the cluster's pools hold mail of the store, and keep their layout
 	keepRemoved bool // pools that the store no longer has may still be in use
+
+	shipped, takeOver bool // see Origin
 }
 
 func (plan poolPlan) settings(ctx context.Context, from, to *objstore.Map) (*moncmd.SiteSettings, error) {
@@ -54,6 +56,9 @@ func (plan poolPlan) settings(ctx context.Context, from, to *objstore.Map) (*mon
 
 func (plan poolPlan) pool(ctx context.Context, source objstore.Pool, to *objstore.Map) (p objstore.Pool, err error) {
 	switch have, file := to.Pool(source.ID), plan.external[source.Name]; {
+	case file != "" && plan.takeOver:
+		source.Outside, err = poolconf.Public("", file)
+		return source, err
 	case plan.filled && have != nil:
 		p = *have
 		p.Name, p.ChunkSize = source.Name, source.ChunkSize
@@ -98,7 +103,11 @@ func (plan poolPlan) localPool(source objstore.Pool, to *objstore.Map) (objstore
 	case plan.shrink:
 		want = want.shrunk(to)
 	case source.Outside != nil:
-		return p, fault.Usage.Errorf("pool %s is external; give it a new location with --new-pool %[1]s=FILE, or store it on the OSDs with --map-pool %[1]s=%v", source.Name, want.shrunk(to))
+		var inPlace string
+		if plan.shipped {
+			inPlace = "; if the original store is lost, add --take-over instead, which leaves the bodies in place and fences that store"
+		}
+		return p, fault.Usage.Errorf("pool %s is external; give it a new location with --new-pool %[1]s=FILE, or store it on the OSDs with --map-pool %[1]s=%v%s", source.Name, want.shrunk(to), inPlace)
 	}
 	if p = want.of(p); !want.fits(to) {
 		return p, fault.Usage.Errorf("pool %s (%v) needs %s (%s), and the cluster has %d; add OSDs, or use --map-pool %[1]s=%[6]v",

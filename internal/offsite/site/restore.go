@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 
 	"github.com/dustin/go-humanize"
@@ -30,7 +31,16 @@ type Origin struct {
 
 	BackedUp bool  // see shipping.About
 	Bytes    int64 // a lower bound of its size
+
+	Shipped    bool // it is no backup
+	SingleNode bool
+	TakeOver   bool // Access.Pools names the store's own locations, which the caller transfers
 }
+
+// takeOverPrefix begins the Site.Source of a restore with Origin.TakeOver.
+const takeOverPrefix = "takeover of "
+
+func takesOver(s objstore.Site) bool { return strings.HasPrefix(s.Source, takeOverPrefix) }
 
 // Restore fills a cluster. The caller loads the metadata in numbered steps, visits the
 // volumes to store their chunks, and calls Finish. Each phase resumes after a failure.
@@ -55,13 +65,22 @@ type cursor struct {
 // It also accepts a cluster in which a restore of the same store was interrupted.
 func (c *Cluster) BeginRestore(ctx context.Context, o Origin, layouts Layouts) (*Restore, error) {
 	was := c.Map().Site
+	if o.TakeOver {
+		o.Source = takeOverPrefix + o.Source
+	}
+	// The last step of a takeover gives the shipped data this cluster's FSID.
+	sameStore := was.Peer == o.Map.FSID || takesOver(was) && o.Map.FSID == c.Map().FSID
 	switch {
 	case was.Role == objstore.SiteAlone:
-		if err := errors.Join(c.checkEmpty(ctx, o.Map.VolumeDepth), c.checkSpace(ctx, o.Bytes)); err != nil {
+		if err := errors.Join(c.checkEmpty(ctx, o.Map.VolumeDepth), c.checkSpace(ctx, o)); err != nil {
 			return nil, err
 		}
-	case was.Role != objstore.SiteRestoring || was.Peer != o.Map.FSID:
+	case was.Role != objstore.SiteRestoring || !sameStore:
 		return nil, fault.Foreign.Errorf("the cluster has the role %s for store %s; --conf must name a new, empty cluster", was.Role, was.Peer)
+	case takesOver(was) && !o.TakeOver:
+		return nil, fault.Usage.Errorf("the interrupted restore of this cluster had --take-over; repeat it with that flag")
+	case o.TakeOver && !takesOver(was):
+		return nil, fault.Usage.Errorf("the interrupted restore of this cluster copies the external pools; --take-over needs a new, empty cluster")
 	}
 	for name := range c.access.Pools {
 		if o.Map.PoolNamed(name) == nil {
@@ -76,6 +95,7 @@ func (c *Cluster) BeginRestore(ctx context.Context, o Origin, layouts Layouts) (
 			return errRoleChanged
 		}
 		plan := poolPlan{layouts: layouts, external: c.access.Pools, filled: req.Site.Role == objstore.SiteRestoring}
+		plan.shipped, plan.takeOver, plan.shrink = o.Shipped, o.TakeOver, o.TakeOver && o.SingleNode
 		req.Site, req.Session = objstore.Site{Role: objstore.SiteRestoring, Peer: o.Map.FSID, Source: o.Source}, o.Session+sessionMargin
 		req.Ratios = o.Map.Ratios
 		req.Settings, err = plan.settings(ctx, o.Map, s.Map)
@@ -83,6 +103,14 @@ func (c *Cluster) BeginRestore(ctx context.Context, o Origin, layouts Layouts) (
 	})
 	if err != nil {
 		return nil, err
+	}
+	if o.TakeOver { // from now on only a shipper deletes in the external pools
+		if _, err := call(ctx, c, monop.SetFlag, moncmd.Flag{Name: objstore.FlagShipped}); err != nil {
+			return nil, err
+		}
+		if _, err := c.state(ctx); err != nil {
+			return nil, err
+		}
 	}
 	if o.Backups.MaxAgeSeconds > 0 {
 		if err := c.setBackupPolicy(ctx, o.Backups); err != nil {
@@ -105,21 +133,21 @@ func (c *Cluster) BeginRestore(ctx context.Context, o Origin, layouts Layouts) (
 	return r, r.claim(ctx)
 }
 
-func (c *Cluster) checkSpace(ctx context.Context, need int64) error {
+func (c *Cluster) checkSpace(ctx context.Context, o Origin) error {
 	st, err := call(ctx, c, monop.Status, moncmd.None{})
 	if err != nil {
 		return err
 	}
-	for _, o := range st.OSDs {
-		if o.In && !o.Up {
-			return fmt.Errorf("osd.%d is down; start all OSDs first", o.ID)
+	for _, disk := range st.OSDs {
+		if disk.In && !disk.Up {
+			return fmt.Errorf("osd.%d is down; start all OSDs first", disk.ID)
 		}
-		if o.In && o.Report == nil { // it has just started
+		if disk.In && disk.Report == nil { // it has just started
 			return nil
 		}
 	}
-	if len(c.access.Pools) == 0 && uint64(need) > st.Free {
-		return fmt.Errorf("one copy of the mail takes %s, and the cluster has %s free; add OSDs: %w", humanize.IBytes(uint64(need)), humanize.IBytes(st.Free), objstore.NoSpace)
+	if (len(c.access.Pools) == 0 || o.TakeOver) && uint64(o.Bytes) > st.Free {
+		return fmt.Errorf("one copy of the mail takes %s, and the cluster has %s free; add OSDs: %w", humanize.IBytes(uint64(o.Bytes)), humanize.IBytes(st.Free), objstore.NoSpace)
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func (w *writer) send(ctx context.Context, mode siteapi.Mode, d volume.Delta, po
 func (c *Cluster) deleteExternal(ctx context.Context, ids []objstore.ChunkID) {
 	cm, names := c.Map(), map[*objstore.Pool][]string{}
 	for _, id := range ids {
-		if p := cm.OutsideOf(id); p != nil && !cm.HasFlag(objstore.FlagShipped) {
+		if p := cm.OutsideOf(id); p != nil && !cm.HasFlag(objstore.FlagShipped) && !takesOver(cm.Site) {
 			names[p] = append(names[p], pool.Name(id))
 		}
 	}

@@ -1,4 +1,4 @@
-package daemon
+package shipping
 
 import (
 	"slices"
@@ -10,7 +10,7 @@ import (
 // A rebuilt store places every group on its only OSD, and needs no newer map format
 // for cluster features that it lacks.
 func TestSingleNodeMapDropsClusterPlacement(t *testing.T) {
-	m, err := singleNodeMap(&objstore.Map{
+	m, err := SingleNodeMap(&objstore.Map{
 		FSID: "test", Epoch: 9, Format: objstore.GrowthFormat, VolumeDepth: 2,
 		OSDs: []objstore.OSDInfo{{ID: 3, Class: "ssd", Weight: 1, In: true}, {ID: 4, Class: "hdd", Weight: 1, In: true}},
 		Pools: []objstore.Pool{
@@ -33,7 +33,7 @@ func TestSingleNodeMapDropsClusterPlacement(t *testing.T) {
 
 // Volumes may hold quotas or trash although the map shows no sign of them.
 func TestSingleNodeMapKeepsPolicyFormat(t *testing.T) {
-	m, err := singleNodeMap(&objstore.Map{
+	m, err := SingleNodeMap(&objstore.Map{
 		FSID: "test", Epoch: 9, Format: objstore.PolicyFormat, VolumeDepth: 2,
 		Pools: []objstore.Pool{
 			{ID: 0, Name: "meta", Kind: objstore.MetaPool, PGs: 64},
@@ -47,7 +47,7 @@ func TestSingleNodeMapKeepsPolicyFormat(t *testing.T) {
 
 func TestSingleNodeMapKeepsCompression(t *testing.T) {
 	on := objstore.Compression{Mode: objstore.CompressionOn}
-	m, err := singleNodeMap(&objstore.Map{
+	m, err := SingleNodeMap(&objstore.Map{
 		FSID: "test", Epoch: 9, Format: objstore.DenseFormat, VolumeDepth: 2, Compression: on,
 		Pools: []objstore.Pool{
 			{ID: 0, Name: "meta", Kind: objstore.MetaPool, Size: 3, MinSize: 2, PGs: 64},
