@@ -12,6 +12,7 @@ var examples = map[string][]string{
 		"pillarbox setup --join TOKEN --disk /srv/disk0 --mount /mail",
 		"pillarbox setup --join TOKEN --witness",
 		"pillarbox setup --backup /backup/mail",
+		"pillarbox setup --disk /srv/disk0 --mount /mail --bucket /etc/pillarbox/cloud.json",
 		"pillarbox setup --disk /srv/disk1 --replace osd.3",
 	},
 	"pillarbox host":   {"pillarbox host ls", "pillarbox host renumber s2=192.0.2.12", "pillarbox host renumber s1=192.0.2.11 s2=192.0.2.12 s3=192.0.2.13"},

@@ -16,6 +16,7 @@ import (
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/core/wait"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/restore"
 	"pillarbox/mon"
 )
 
@@ -36,6 +37,8 @@ func setupCommand() *cli.Command {
 			&cli.StringFlag{Name: "replace", Usage: "take the place of `NAME`: an OSD of this host such as osd.3, or a dead or reinstalled host"},
 			&cli.BoolFlag{Name: "encrypt", Usage: "encrypt new accounts with --key-file or /etc/pillarbox/mail.keys; for a new cluster, create that file if this machine has no key file"},
 			&cli.StringFlag{Name: "key-file", Usage: "encrypt new accounts with the master keys in `FILE`, which every mount needs"},
+			&cli.StringFlag{Name: "bucket", Usage: "keep the mail in the object storage that the pool `FILE` describes, with encryption, a disk cache and log shipping; give it on every server and mail host"},
+			&cli.BoolFlag{Name: "restore", Usage: "on a new server, bring back the lost store in --bucket, and take the bucket from its old machines for good"},
 			&cli.StringFlag{Name: "backup", Usage: "back up now and every night to `LOCATION`, an existing directory or a pool file; give it on one server"},
 			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
 			&cli.IntFlag{Name: "volume-depth", Value: node.DefaultVolumeDepth, Usage: "for a new cluster: accounts are the directories `N` levels below the mount point"},
@@ -71,18 +74,19 @@ func retireCommand() *cli.Command {
 }
 
 func setupEnv(c *cli.Context) setup.Env {
-	return setup.Env{Schema: settingsSchema(), Progress: progressLines(c), CheckSettings: func(file string) error { return checkSettingsFile(c, file) }}
+	return setup.Env{Schema: settingsSchema(), Progress: progressLines(c), Log: warningLog(c), CheckSettings: func(file string) error { return checkSettingsFile(c, file) }}
 }
 
 func parseSetup(c *cli.Context) (setup.Options, error) {
 	opt := setup.Options{
 		Disks: c.StringSlice("disk"), Mount: c.String("mount"), Witness: c.Bool("witness"), Replace: c.String("replace"),
 		Encrypt: c.Bool("encrypt"), KeyFile: c.String("key-file"), Backup: c.String("backup"), Addr: c.String("addr"), Force: c.Bool("force"),
+		Bucket: c.String("bucket"), Restore: c.Bool("restore"),
 	}
 	if _, err := operands(c); err != nil {
 		return opt, err
 	}
-	for _, name := range []string{"join", "mount", "replace", "key-file", "backup", "addr"} {
+	for _, name := range []string{"join", "mount", "replace", "key-file", "backup", "bucket", "addr"} {
 		if c.IsSet(name) && c.String(name) == "" {
 			return opt, usageError("--%s is empty", name)
 		}
@@ -102,7 +106,7 @@ func parseSetup(c *cli.Context) (setup.Options, error) {
 		}
 		opt.Token = &token
 	}
-	err := cmp.Or(mountpoint.ResolveIfSet(&opt.Mount), mountpoint.ResolveIfSet(&opt.KeyFile), mountpoint.ResolveIfSet(&opt.Backup))
+	err := cmp.Or(mountpoint.ResolveIfSet(&opt.Mount), mountpoint.ResolveIfSet(&opt.KeyFile), mountpoint.ResolveIfSet(&opt.Backup), mountpoint.ResolveIfSet(&opt.Bucket))
 	for i := range opt.Disks {
 		err = cmp.Or(err, mountpoint.ResolveIfSet(&opt.Disks[i]))
 	}
@@ -146,6 +150,12 @@ func runPlan(c *cli.Context, plan *setup.Plan) error {
 	if err != nil {
 		return err
 	}
+	if r := plan.Restored; r != nil {
+		text.WriteString(findingsText(r.Findings, "") + changesText(r.Changes))
+		if !r.AsOf.IsZero() {
+			fmt.Fprintf(&text, "The last restored change is from %s.\n", formatTime(r.AsOf))
+		}
+	}
 	if len(plan.Revoked) > 0 {
 		fmt.Fprintf(&text, "Revoked %s.\n", strings.Join(plan.Revoked, ", "))
 	}
@@ -155,10 +165,21 @@ func runPlan(c *cli.Context, plan *setup.Plan) error {
 	if plan.Token != nil {
 		writeNextMachine(c, &text, plan)
 	}
-	if err := showText(c, plan, text.String()); err != nil || plan.Health != mon.HealthErr {
+	if err := cmp.Or(showText(c, plan, text.String()), restoredError(plan.Restored)); err != nil || plan.Health != mon.HealthErr {
 		return err
 	}
 	return failure(exitFailure, "%s", plan.Health)
+}
+
+// restoredError fails a setup whose restore lacks something, or could not check everything.
+func restoredError(r *restore.Result) error {
+	switch {
+	case r == nil:
+		return nil
+	case r.Incomplete():
+		return failure(exitDamaged, "the server accepts mail, but the restore is incomplete: %s", strings.Join(findingsSummary(r.Findings), "; "))
+	}
+	return rebuiltError(restore.Options{Cluster: &restore.ClusterTarget{}}, *r)
 }
 
 func writeNextMachine(c *cli.Context, w *strings.Builder, plan *setup.Plan) {
@@ -169,6 +190,9 @@ func writeNextMachine(c *cli.Context, w *strings.Builder, plan *setup.Plan) {
 	args, first := " --disk /srv/disk0 --mount "+shellQuote(cmp.Or(c.String("mount"), "/mail")), ""
 	if plan.KeyFile != "" {
 		args, first = args+" --key-file "+shellQuote(plan.KeyFile), "copy the key file to it, and "
+	}
+	if plan.Bucket != "" {
+		args, first = args+" --bucket "+shellQuote(plan.Bucket), "copy the key file and the pool file to it, and "
 	}
 	fmt.Fprintf(w, `
 To add a server, %srun this on it within an hour:

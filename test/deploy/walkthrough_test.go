@@ -32,12 +32,12 @@ var (
 	promptLine = regexp.MustCompile(`^([a-z][a-z0-9]*)# (.+)`)
 	nextToken  = regexp.MustCompile(`(?:    echo|this token:)\s+(\S+)`)
 	// slowStep matches the progress that a step of setup, or another command, prints if it takes long.
-	slowStep = regexp.MustCompile(`(?m)^(\[\d+/\d+\] .*\n)(?:  .*\n)+|^time=.* level=INFO .* elapsed=.*\n`)
+	slowStep = regexp.MustCompile(`(?m)^(\[\d+/\d+\] .*\n(?:time=.*\n)?)(?:  .*\n)+|^time=.* level=INFO .* elapsed=.*\n`)
 	// varying matches the output that differs between correct runs.
 	varying = regexp.MustCompile(strings.Join([]string{
 		guideTime.String(), `\d{8}T\d{6}Z\.\d+`, // times
-		`\b(\d+m)?[\d.]+ ?(m?s|[KMGT]iB)\b`, // durations and sizes
-		`\b[0-9a-f]{8,}\b`, `@if\d+ +`,      // IDs
+		`\b(\d+m)?[\d.]+ ?(m?s|[KMGT]iB)\b`,         // durations and sizes
+		`\b[0-9a-f]{8,}(-[0-9a-f]+)*\b`, `@if\d+ +`, // IDs
 		`namespaces: \d+`, `HEALTH_OK|HEALTH_WARN, only because data is moving`,
 	}, "|"))
 )

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"pillarbox/internal/core/moncmd"
@@ -13,6 +12,7 @@ import (
 	"pillarbox/internal/monop"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/shipping"
+	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/seal"
 )
@@ -42,7 +42,7 @@ func (m *machine) chooseBackup(ctx context.Context) error {
 	if s.Get("backup", "pool") == "" {
 		s.Set("backup", "pool", s.List("mount", "pool")...)
 	}
-	if err := m.checkPoolFiles("backup"); err != nil {
+	if err := m.checkPoolFiles("backup", m.cm); err != nil {
 		return err
 	}
 	if old := s.Get("backup", "to"); old == "" {
@@ -59,17 +59,18 @@ func (m *machine) chooseBackup(ctx context.Context) error {
 }
 
 // checkPoolFiles requires that a table names a file for each external pool.
-func (m *machine) checkPoolFiles(table string) error {
-	for _, p := range m.cm.Pools {
-		if p.Outside != nil && !m.hasPoolFile(table, p.Name) {
-			return fault.Usage.Errorf(`the %s needs the external pool %s; copy its pool file, and add pool = ["%[2]s=FILE"] to [%[1]s] in %[3]s`, table, p.Name, settingsFile)
+func (m *machine) checkPoolFiles(table string, cm *objstore.Map) error {
+	for _, p := range cm.Pools {
+		if p.Outside == nil || m.host.poolFiles(table)[p.Name] != "" {
+			continue
 		}
+		advice := fmt.Sprintf(`add pool = ["%s=FILE"] to [%s] in %s`, p.Name, table, settingsFile)
+		if m.opt.Bucket == "" && table == "mount" {
+			advice = "give --bucket FILE, or " + advice
+		}
+		return fault.Usage.Errorf("the %s needs the external pool %s; copy its pool file and the key file, and %s", table, p.Name, advice)
 	}
 	return nil
-}
-
-func (m *machine) hasPoolFile(table, pool string) bool {
-	return strings.Contains(","+m.host.settings.Get(table, "pool"), ","+pool+"=")
 }
 
 func (m *machine) checkBackupLocation(ctx context.Context, to string) error {

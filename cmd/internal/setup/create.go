@@ -105,8 +105,8 @@ func (m *machine) moveStoreSettings() {
 		move("s3", "s3", "addr")
 	}
 	if s.Get("mount", "pool") != "" {
-		s.Set("mount", "encrypt", cmp.Or(s.Get("mount", "encrypt"), "true"))                             // the default of a single node
-		if to := s.Get("mount", "ship"); !units.IsOff(to) || to != "off" && m.hasPoolFile("mount", to) { // a pool can be named OFF
+		s.Set("mount", "encrypt", cmp.Or(s.Get("mount", "encrypt"), "true"))                                      // the default of a single node
+		if to := s.Get("mount", "ship"); !units.IsOff(to) || to != "off" && m.host.poolFiles("mount")[to] != "" { // a pool can be named OFF
 			handOver(shipService, "ship", "ship-bodies", "retention", "pack-after")
 			s.Set("ship", "take-over", "true")
 			s.Set("ship", "data", cmp.Or(s.Get("ship", "data"), stateDir+"/ship"))
@@ -221,8 +221,7 @@ func (m *machine) startService(ctx context.Context, s service) error {
 	}
 	table := m.host.settings
 	paths := slices.Concat([]string{m.host.confDir(s)}, table.List(s.table, "key-file"))
-	for _, pool := range table.List(s.table, "pool") {
-		_, file, _ := strings.Cut(pool, "=")
+	for _, file := range m.host.poolFiles(s.table) {
 		paths = append(paths, file)
 	}
 	for _, path := range paths {
@@ -231,6 +230,13 @@ func (m *machine) startService(ctx context.Context, s service) error {
 		}
 	}
 	return m.start(ctx, s.unit())
+}
+
+func (m *machine) restartService(ctx context.Context, s service) error {
+	if err := systemctl(ctx, "stop", s.unit()); err != nil {
+		return err
+	}
+	return m.startService(ctx, s)
 }
 
 // keepShipping sets the flag before a mount starts, which would otherwise delete bodies that shipped data needs.

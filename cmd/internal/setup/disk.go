@@ -109,8 +109,12 @@ func checkDirectory(ctx context.Context, dir string) error {
 	if err := unix.Access(dir, unix.W_OK); err != nil {
 		return fmt.Errorf("--disk %s is not writable: %w", dir, err)
 	}
-	if _, err := command(ctx, "setpriv", "--reuid", serviceuser.Name, "--regid", serviceuser.Name, "--init-groups", "test", "-x", filepath.Dir(dir)); err != nil {
-		return fmt.Errorf("the user %s needs search permission on the directories above %s: %w", serviceuser.Name, dir, err)
+	return checkReachable(ctx, dir)
+}
+
+func checkReachable(ctx context.Context, path string) error {
+	if _, err := command(ctx, "setpriv", "--reuid", serviceuser.Name, "--regid", serviceuser.Name, "--init-groups", "test", "-x", filepath.Dir(path)); err != nil {
+		return fmt.Errorf("the user %s needs search permission on the directories above %s: %w", serviceuser.Name, path, err)
 	}
 	return nil
 }

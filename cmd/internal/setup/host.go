@@ -16,6 +16,7 @@ import (
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/member"
 	"pillarbox/objstore"
+	"pillarbox/objstore/pool/poolconf"
 )
 
 const (
@@ -140,6 +141,15 @@ func (s service) clientName(host string) string { return "client." + host + s.na
 
 func (h *host) confDir(s service) string {
 	return cmp.Or(h.settings.Get(s.table, "conf"), filepath.Join(stateDir, s.dir))
+}
+
+func (h *host) poolFiles(table string) poolconf.Files {
+	files := poolconf.Files{}
+	for _, entry := range h.settings.List(table, "pool") {
+		name, file, _ := strings.Cut(entry, "=")
+		files[name] = file
+	}
+	return files
 }
 
 // memberDirs lists the directories that can hold the host's credentials, except those of OSDs.

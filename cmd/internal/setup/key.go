@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"pillarbox/mon"
 	"pillarbox/objstore/seal"
 )
 
@@ -26,9 +27,9 @@ func (h *host) knownKeyFile() string {
 }
 
 // chooseKey checks the key file, or decides to create it.
-func (m *machine) chooseKey(context.Context) error {
-	known := m.host.knownKeyFile()
-	if m.opt.Encrypt {
+func (m *machine) chooseKey(ctx context.Context) error {
+	known, wanted := m.host.knownKeyFile(), m.opt.Encrypt || m.opt.Bucket != ""
+	if wanted {
 		m.opt.KeyFile = cmp.Or(m.opt.KeyFile, known, usualKeyFile)
 	}
 	if m.opt.KeyFile == "" {
@@ -38,20 +39,34 @@ func (m *machine) chooseKey(context.Context) error {
 	case err == nil:
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
+	case m.opt.Restore:
+		return fmt.Errorf("%w; copy the lost store's key file there", err)
 	case known == m.opt.KeyFile || m.opt.Token != nil:
 		return fmt.Errorf("%w; copy the cluster's key file there", err)
 	case known != "":
 		return fmt.Errorf("%w; this host's key file is %s; for a different key, run 'pillarbox key create'", err, known)
-	case !m.isNew():
+	case !m.isNew() && !m.getsFirstKey(ctx):
 		return fmt.Errorf("%w; copy the store's key file there or, if it has none, run 'pillarbox key create --key-file %s'", err, m.opt.KeyFile)
-	case !m.opt.Encrypt:
+	case !wanted:
 		return fmt.Errorf("%w; to create it, add --encrypt or run 'pillarbox key create'", err)
 	default:
 		m.newKey = true
 	}
 	m.host.settings.Set("mount", "key-file", m.opt.KeyFile)
-	m.host.settings.Set("mount", "encrypt", "true")
+	if m.opt.Encrypt || !m.bucket.held {
+		m.host.settings.Set("mount", "encrypt", "true")
+	}
 	return nil
+}
+
+// getsFirstKey reports whether a bucket is being added to a store that certainly has no key:
+// no other host reads its mail, and this host's mount works without one.
+func (m *machine) getsFirstKey(ctx context.Context) bool {
+	if !m.bucket.create || m.bucket.held || !active(ctx, mountService.unit()) {
+		return false
+	}
+	st, err := mountHealth(ctx, m.host.settings.Get("mount", "mountpoint"))
+	return err == nil && st.Health != mon.HealthErr
 }
 
 // isNew reports whether this run creates an empty store.

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/mon"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -42,7 +43,7 @@ func (m *machine) chooseMount(ctx context.Context) error {
 	if running {
 		return nil
 	}
-	if err := m.checkPoolFiles("mount"); err != nil && m.joining {
+	if err := m.checkPoolFiles("mount", m.cm); err != nil && (m.joining || !joined(m.host.confDir(mountService))) {
 		return err
 	}
 	s.Set("mount", "mountpoint", point)
@@ -72,14 +73,18 @@ func (m *machine) addMount(ctx context.Context) {
 	m.add("check the mount", m.checkMount)
 }
 
-// checkMount finds a missing key file, which the monitors cannot see.
-func (m *machine) checkMount(ctx context.Context) error {
-	store, err := admin.Open(admin.Selector{Point: m.opt.Mount, Conf: adminDir, Log: slog.New(slog.DiscardHandler)})
+func mountHealth(ctx context.Context, point string) (*mon.Status, error) {
+	store, err := admin.Open(admin.Selector{Point: point, Conf: adminDir, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = store.Close() }() // nothing was written
-	st, err := store.Health(ctx)
+	return store.Health(ctx)
+}
+
+// checkMount finds a missing key file, which the monitors cannot see.
+func (m *machine) checkMount(ctx context.Context) error {
+	st, err := mountHealth(ctx, m.opt.Mount)
 	if err == nil && problems(st, string(objstore.KeyMissing)) != "" {
 		return errors.New("the store is encrypted; copy its key file to this host, and add --key-file FILE")
 	}

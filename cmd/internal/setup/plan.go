@@ -10,12 +10,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"regexp"
 	"slices"
 
 	"pillarbox/cmd/internal/settings"
 	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/offsite/restore"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -27,6 +29,7 @@ type Env struct {
 	// CheckSettings validates the values in a settings file.
 	CheckSettings func(file string) error
 	Progress      func(line string)
+	Log           *slog.Logger // for the warnings of a restore
 }
 
 // Plan is a checked list of steps.
@@ -40,9 +43,12 @@ type Plan struct {
 	Token  *moncmd.Token     `json:"next_token,omitempty"`
 	// KeyFile is the file that the next machine needs a copy of, or "".
 	KeyFile string   `json:"key_file,omitempty"`
+	Bucket  string   `json:"bucket,omitempty"`  // the pool file that it also needs
 	Witness bool     `json:"witness,omitempty"` // this host is one, and so does not know KeyFile
 	Revoked []string `json:"revoked,omitempty"` // the credentials of a host that has left
 	Pending []string `json:"pending,omitempty"` // the servers that have yet to change their addresses
+
+	Restored *restore.Result `json:"restored,omitempty"`
 
 	actions []action
 	env     Env

@@ -23,7 +23,7 @@ type job struct {
 var jobs = []job{
 	{mountService, mountService.unit(), "mountpoint", "mount", ""},
 	{s3Service, s3Service.unit(), "addr", "S3 gateway", "set up [s3] and pillarbox-s3 on another host"},
-	{shipService, shipService.unit(), "ship", "log shipping job", "set up [ship] and pillarbox-ship on another host"},
+	{shipService, shipService.unit(), "ship", "log shipping job", "run 'pillarbox setup --bucket FILE' on another server"},
 	{backupService, backupTimer, "to", "backup job", "run 'pillarbox setup --backup LOCATION' on another server"},
 	{replicateService, replicateService.unit(), "peer", "replication job", "set up [replicate] and pillarbox-replicate on another host"},
 }

@@ -24,10 +24,10 @@ type removal struct {
 	monitors []string
 	tables   []disk // of those OSDs that this host has run
 
-	leaving   bool            // the machine is this one, and not its predecessor
-	record    moncmd.HostInfo // empty if the monitors have none
-	foreign   []string        // the credentials of the other hosts
-	takenOver moncmd.JobKind  // by the successor
+	leaving   bool             // the machine is this one, and not its predecessor
+	record    moncmd.HostInfo  // empty if the monitors have none
+	foreign   []string         // the credentials of the other hosts
+	takenOver []moncmd.JobKind // by the successor or another host
 }
 
 var osdName = regexp.MustCompile(`^(osd\.)?\d+$`)

@@ -306,6 +306,7 @@ func (m *machine) followAddress(ctx context.Context) error {
 	unchanged := func(value, table, key string) bool { return value == "" || value == h.settings.Get(table, key) }
 	if opt.Addr == "" || opt.Replace != "" || slices.ContainsFunc(opt.Disks, func(dir string) bool { return !joined(dir) }) ||
 		!unchanged(opt.Mount, "mount", "mountpoint") || opt.Mount != "" && !enabled(ctx, mountService.unit()) ||
+		opt.Restore || opt.Bucket != "" && !unchanged(bucketPool+"="+opt.Bucket, "ship", "pool") ||
 		opt.Encrypt && !unchanged("true", "mount", "encrypt") || !unchanged(opt.KeyFile, "mount", "key-file") || !unchanged(opt.Backup, "backup", "to") {
 		return fault.Usage.Errorf("this host no longer has the address %s; run 'pillarbox host renumber %s=%s' first", h.daemonAddress(), h.joinedName(), cmp.Or(opt.Addr, "ADDRESS"))
 	}

@@ -27,7 +27,10 @@ func (m *machine) chooseRemoval(ctx context.Context) error {
 		return nil
 	}
 	if m.opt.Backup != "" {
-		m.old.takenOver = moncmd.BackupJob
+		m.old.takenOver = append(m.old.takenOver, moncmd.BackupJob)
+	}
+	if m.opt.Bucket != "" {
+		m.old.takenOver = append(m.old.takenOver, shipService.kind())
 	}
 	stay := m.disks
 	if !osdName.MatchString(target) {

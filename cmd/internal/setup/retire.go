@@ -56,6 +56,7 @@ func PrepareRetirement(ctx context.Context, env Env, target string, forced bool)
 		if st.Stop != nil {
 			return errors.New("a stop is reserved; wait until 'pillarbox status' no longer shows it")
 		}
+		r.addShipperHandover(ctx)
 		r.addRetirement()
 		return nil
 	})
@@ -76,7 +77,7 @@ func (r *removal) checkTarget(ctx context.Context, target string, cm *objstore.M
 	}
 	if r.isSelf() {
 		for _, j := range jobs {
-			if j.move != "" && enabled(ctx, j.starter) {
+			if j.move != "" && !slices.Contains(r.takenOver, j.kind()) && enabled(ctx, j.starter) {
 				return fmt.Errorf("this host runs %s; first %s, and run 'systemctl disable --now %[1]s' here", j.starter, j.move)
 			}
 		}

@@ -24,6 +24,8 @@ func (r *removal) readRecord(ctx context.Context) error {
 	if olderMonitor(err) {
 		r.warn("a monitor of an older release keeps no host records; look for further credentials of " + r.machine + " in 'pillarbox auth ls'")
 		return nil
+	} else if err != nil {
+		return err
 	}
 	for _, h := range hosts {
 		if h.Name == r.machine {
@@ -32,7 +34,7 @@ func (r *removal) readRecord(ctx context.Context) error {
 			r.foreign = append(r.foreign, h.Credentials...)
 		}
 	}
-	return err
+	return r.findOtherShipper(ctx, hosts)
 }
 
 // credentials returns the valid names to revoke, with the one in use last. It warns of those that stay valid.
@@ -84,7 +86,7 @@ func (r *removal) belongsToSuccessor(c mon.Credential, valid []mon.Credential) b
 // warnOfJobs names the jobs that end with the credentials.
 func (r *removal) warnOfJobs(revoked []string) {
 	for _, j := range r.record.Jobs {
-		if text := lostJob(r.machine, j); text != "" && !r.leaving && j.Kind != r.takenOver && (!r.isSelf() || slices.Contains(revoked, j.Credential)) {
+		if text := lostJob(r.machine, j); text != "" && !r.leaving && !slices.Contains(r.takenOver, j.Kind) && (!r.isSelf() || slices.Contains(revoked, j.Credential)) {
 			r.warn(text)
 		}
 	}

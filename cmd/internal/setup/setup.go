@@ -27,6 +27,8 @@ type Options struct {
 	KeyFile     string
 	Encrypt     bool   // choose KeyFile if it is empty, and create it for a new store
 	Backup      string // a directory or a pool file for nightly backups
+	Bucket      string // a pool file for the mail and the shipped log
+	Restore     bool   // create the cluster from the store in Bucket
 	Addr        string
 	VolumeDepth int    // 0 if not given
 	Replace     string // a host or an OSD
@@ -53,6 +55,8 @@ type machine struct {
 	ports   []string // of new daemons
 	old     *removal
 	pair    *brokenPair // nil unless the replacement must restore the quorum
+	bucket  bucket
+	lost    *objstore.Map // of the store that is still to be restored
 }
 
 // Prepare checks the host and the cluster, and changes neither.
@@ -62,7 +66,10 @@ func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 		if p.host.isAdmin() && isGone(p.host.daemonAddress()) && (opt.Token == nil || opt.Replace == "") {
 			return m.followAddress(ctx)
 		}
-		for _, stage := range []action{m.awaitJoins, m.findStore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.findBrokenPair, m.chooseAddresses, m.checkPorts, m.chooseKey, m.chooseMount, m.chooseBackup} {
+		for _, stage := range []action{
+			m.awaitJoins, m.findStore, m.checkRestore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.findBrokenPair, m.chooseAddresses, m.checkPorts,
+			m.findBucket, m.chooseKey, m.findLostStore, m.chooseBucket, m.chooseMount, m.chooseBackup,
+		} {
 			if err := stage(ctx); err != nil {
 				return err
 			}
@@ -231,7 +238,7 @@ func (m *machine) chooseAddresses(ctx context.Context) (err error) {
 	if old := hostOf(confOf(h.monDir()).Addr); old != "" && old != m.addr {
 		m.warn(fmt.Sprintf("--addr applies only to new disks; to move this server from %s, run 'pillarbox host renumber %s=%s'", old, h.name, m.addr))
 	}
-	addition := m.opt.Token == nil && (len(m.opt.Disks) > 0 || m.opt.Backup != "")
+	addition := m.opt.Token == nil && (len(m.opt.Disks) > 0 || m.opt.Backup != "" || m.opt.Bucket != "")
 	m.monitor = m.founding || joined(h.monDir()) || !addition && len(m.cm.Mons)-len(m.old.monitors) < maxMonitors
 	if m.monitor && !joined(h.monDir()) {
 		if exists(h.monDir()) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"slices"
 
 	"pillarbox/cmd/internal/serviceuser"
@@ -17,6 +18,7 @@ import (
 
 func (m *machine) addSteps(ctx context.Context) {
 	h := m.host
+	m.addRestoreStart()
 	m.addKey()
 	if m.joining {
 		m.addJoin()
@@ -26,6 +28,10 @@ func (m *machine) addSteps(ctx context.Context) {
 	}
 	if !m.old.empty() {
 		m.add("check that all mail is available", m.old.checkQuorum)
+	}
+	m.addCache()
+	if !m.founding { // before the settings of a running mount name it
+		m.addPool()
 	}
 	if m.store.dir != "" {
 		m.add("stop the mount and its mail servers, and convert the store in "+m.store.dir, m.convert)
@@ -54,10 +60,20 @@ func (m *machine) addSteps(ctx context.Context) {
 	if m.server {
 		m.add("adapt the pools to the servers and disks", m.adaptLayout)
 	}
+	if m.founding {
+		m.addPool()
+	}
+	if m.lost != nil {
+		m.add("restore the store from the bucket", m.restoreStore)
+	}
 	m.addMount(ctx)
+	if m.opt.Restore {
+		m.add("skip the UIDs of mail that was not shipped", m.skipUIDs)
+	}
 	if converting {
 		m.add("resume the services of the single-node store", m.resume)
 	}
+	m.addBucketUse(ctx)
 	if !m.server {
 		return
 	}
@@ -69,11 +85,15 @@ func (m *machine) addSteps(ctx context.Context) {
 	}
 	m.addBackup()
 	m.addHealth()
-	onlyBackup := m.opt.Backup != "" && len(m.opt.Disks) == 0
-	if m.founding || m.opt.Token != nil || len(m.newDisks()) == 0 && m.opt.Replace == "" && !onlyBackup {
+	if m.opt.Restore {
+		m.add("record the end of the restore", func(context.Context) error { return os.Remove(restoreFile) })
+	}
+	onlyJobs := (m.opt.Backup != "" || m.opt.Bucket != "") && len(m.opt.Disks) == 0
+	if m.founding || m.opt.Token != nil || len(m.newDisks()) == 0 && m.opt.Replace == "" && !onlyJobs {
 		m.add("create a token for the next machine", func(ctx context.Context) error {
 			token, err := call(ctx, m.cluster, monop.TokenCreate, moncmd.NewToken{Role: pki.Host})
 			m.Token, m.KeyFile, m.Witness = &token, h.settings.Get("mount", "key-file"), h.isWitness()
+			m.Bucket = h.poolFiles("ship")[h.settings.Get("ship", "ship")]
 			return err
 		})
 	}

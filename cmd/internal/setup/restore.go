@@ -1,0 +1,126 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/offsite/restore"
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/internal/offsite/site"
+	"pillarbox/internal/uidskip"
+	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
+	"pillarbox/objstore/fault"
+)
+
+// restoreFile exists during a restore, which may be interrupted. It is empty, and its mtime is the start.
+const restoreFile = stateDir + "/setup-restore"
+
+// checkRestore allows a restore only into a cluster that was created for it, and nothing else there until it ends.
+func (m *machine) checkRestore(context.Context) error {
+	switch opt, begun := m.opt, exists(restoreFile); {
+	case !opt.Restore && begun:
+		return fault.Usage.Errorf("a restore on this host is unfinished; repeat its command with --restore, or see \"Start over\" in the manual")
+	case !opt.Restore:
+	case opt.Token != nil || opt.Replace != "" || opt.VolumeDepth != 0:
+		return fault.Usage.Errorf("--restore creates the cluster from the bucket; omit --join, --replace and --volume-depth")
+	case opt.Bucket == "" || opt.Mount == "" || len(opt.Disks) == 0:
+		return fault.Usage.Errorf("--restore needs --bucket, --disk and --mount")
+	case !begun && (m.host.credentials() != "" || m.store.dir != ""):
+		return fault.Foreign.Errorf("this host already has a store; --restore needs a new server, or \"Start over\" in the manual")
+	}
+	return nil
+}
+
+// findLostStore reads the description of the store in the bucket.
+func (m *machine) findLostStore(ctx context.Context) error {
+	if !m.opt.Restore {
+		return nil
+	}
+	found, about, err := shipping.Find(ctx, m.bucket.store, m.opt.KeyFile)
+	if err != nil {
+		return fmt.Errorf("cannot restore from %s with the key file %s: %w; check the bucket, the prefix and the key; for backups, use 'pillarbox restore'", m.opt.Bucket, m.opt.KeyFile, err)
+	}
+	m.bucket.pool, m.opt.VolumeDepth = about.Pool, about.VolumeDepth
+	if m.bucket.ours && m.cm.Site.Role != objstore.SiteRestoring { // an earlier run has restored it
+		return nil
+	}
+	m.lost = about.Map
+	m.warn(fmt.Sprintf("this takes the bucket for good from the store that %s has shipped; stop any surviving machines of that store", found.Mark.Host))
+	return nil
+}
+
+func (m *machine) addRestoreStart() {
+	if !m.opt.Restore || exists(restoreFile) {
+		return
+	}
+	m.add("record the start of the restore", func(context.Context) error {
+		if err := os.MkdirAll(stateDir, 0o755); err != nil {
+			return err
+		}
+		return durable.Replace(restoreFile, nil)
+	})
+}
+
+// restoreStore gives every OSD pool the layout that fits this server. adaptLayout widens it when others join.
+func (m *machine) restoreStore(ctx context.Context) error {
+	if _, err := m.cluster.settle(ctx); err != nil {
+		return err
+	}
+	cm, err := m.cluster.readMap(ctx)
+	if err != nil {
+		return err
+	}
+	target := &restore.ClusterTarget{Access: site.Access{Conf: adminDir}, Layouts: site.Layouts{}, TakeOver: true}
+	for _, p := range m.lost.Pools {
+		if p.Outside == nil {
+			target.Layouts[p.Name] = site.LayoutOf(cm.Meta())
+		}
+	}
+	show := m.throttledProgress()
+	result, err := restore.Run(ctx, restore.Options{
+		From: m.opt.Bucket, KeyFile: m.opt.KeyFile, Pools: m.host.poolFiles("mount"), Cluster: target, Log: m.env.Log,
+		Step:     func(activity string) { m.env.Progress("  " + activity) },
+		Progress: func(done, total int64) { show(fmt.Sprintf("%d of %d", done, total)) },
+	})
+	if err != nil {
+		return err
+	}
+	if m.Restored = &result; result.Incomplete() { // a warning also shows if a later step fails
+		m.warn("some mail could not be restored; see 'pillarbox health detail'")
+	}
+	return nil
+}
+
+// skipUIDs only warns of single accounts, because dbox and mbox need Dovecot, which may not be installed yet.
+func (m *machine) skipUIDs(ctx context.Context) error {
+	start, err := os.Stat(restoreFile)
+	if err != nil {
+		return err
+	}
+	show := m.throttledProgress()
+	r, err := uidskip.Run(ctx, uidskip.Options{Path: m.opt.Mount, Since: start.ModTime(), Progress: func(n int) { show(plural.Count(n, "account", "accounts")) }})
+	if r.Failed > 0 {
+		m.warn(fmt.Sprintf("%s may reuse the UIDs of lost mail (%s); once Dovecot runs, run 'pillarbox skip-uids --since %s %s'",
+			plural.Count(r.Failed, "account", "accounts"), r.Failures[0], start.ModTime().UTC().Format(time.RFC3339), m.opt.Mount))
+	}
+	return err
+}
+
+// throttledProgress shows at most one line in five seconds.
+func (p *Plan) throttledProgress() func(string) {
+	var mu sync.Mutex
+	shown := time.Now()
+	return func(line string) {
+		mu.Lock()
+		defer mu.Unlock()
+		if time.Since(shown) > 5*time.Second {
+			p.env.Progress("  " + line)
+			shown = time.Now()
+		}
+	}
+}
