@@ -43,6 +43,7 @@ func TestSetupChangesAddresses(t *testing.T) {
 	s1.refuses("pillarbox host renumber s9=10.77.0.9", "no server s9")
 	s1.refuses("pillarbox host renumber s1=10.77.0.9", "configure the network first")
 	s1.refuses("pillarbox host renumber s2=10.77.0.20", "another server at this address")
+	s1.refuses("echo 127.0.1.1 own >>/etc/hosts; pillarbox host renumber s1=own", "other machines cannot reach")
 
 	g, mount := s1.openGuide("maintenance.md"), mx.invocations()
 	mail.deliverDuring(mx, func() {

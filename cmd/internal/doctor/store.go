@@ -176,7 +176,8 @@ func (s store) reportCodes(prefix string, r *Result) {
 func (h *Host) checkHealth(_ context.Context, r *Result) {
 	for _, s := range h.stores() {
 		if errors.Is(s.err, objstore.Unavailable) || errors.Is(s.err, monrpc.ErrAway) || errors.Is(s.err, context.DeadlineExceeded) {
-			r.advise("Start the servers that are down. On two servers without a witness, see 'pillarbox help failover'.",
+			r.advise("Start the servers that are down. If a server's address has changed, see 'pillarbox help host renumber'. "+
+				"On two servers without a witness, see 'pillarbox help failover'.",
 				"The store does not respond, or its monitors have no quorum: %v", s.err)
 		} else if !r.failed(s.err) {
 			s.judgeHealth(r)

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"context"
 	"maps"
 	"net"
 	"net/netip"
@@ -40,6 +41,20 @@ func ParseMoves(args []string) (Moves, error) {
 		moves[name] = addr
 	}
 	return moves, nil
+}
+
+// checkResolution refuses a name that other machines may not know, such as the one that Debian puts into /etc/hosts.
+func (m Moves) checkResolution(ctx context.Context) error {
+	for name, addr := range m {
+		ips, err := net.DefaultResolver.LookupIP(ctx, "ip", addr)
+		if err != nil {
+			return fault.Usage.Errorf("%s=%s: %w", name, addr, err)
+		}
+		if !slices.ContainsFunc(ips, net.IP.IsGlobalUnicast) {
+			return fault.Usage.Errorf("%s=%s: this name resolves to %v, which other machines cannot reach; give an IP address, or correct /etc/hosts", name, addr, ips[0])
+		}
+	}
+	return nil
 }
 
 func (m Moves) addresses() []string { return slices.Sorted(maps.Values(m)) }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"pillarbox/internal/core/wait"
@@ -47,7 +48,7 @@ func (p *Plan) renumber(ctx context.Context, moves Moves) (err error) {
 	if r.from != "" {
 		r.to = cmp.Or(moves[h.name], r.from)
 	}
-	if err := cmp.Or(r.checkNames(), r.checkAddress(ctx), r.checkReuse()); err != nil {
+	if err := cmp.Or(r.checkNames(), r.moves.checkResolution(ctx), r.checkAddress(ctx), r.checkReuse()); err != nil {
 		return err
 	}
 	r.editSettings()
@@ -233,6 +234,9 @@ func (r *renumbering) save(running []string) error {
 
 // awaitCluster does not wait for servers that have yet to run the command, so that an admin can visit one after the other.
 func (r *renumbering) awaitCluster(ctx context.Context) error {
+	explain := sync.OnceFunc(func() {
+		r.env.Progress("  no quorum yet; if other servers have moved too, repeat the command with all of them")
+	})
 	for began := time.Now(); ; {
 		cm, err := r.findMap(ctx)
 		if err != nil {
@@ -249,6 +253,9 @@ func (r *renumbering) awaitCluster(ctx context.Context) error {
 			r.Pending = absent
 			return nil
 		case time.Since(began) < 2*patience:
+			if cm == nil && time.Since(began) > 2*quorumTime {
+				explain()
+			}
 		case !started:
 			return fmt.Errorf("%s did not start: %s", monUnit, lastLogLine(ctx, monUnit))
 		case cm == nil:

@@ -38,3 +38,13 @@ func TestBrokenLinkNamesPort(t *testing.T) {
 		t.Errorf("the checks are %+v", st.Checks)
 	}
 }
+
+func TestOutageOfOneOfTwoDisksNamesReplacement(t *testing.T) {
+	cm := &objstore.Map{
+		Pools: []objstore.Pool{{Kind: objstore.MetaPool, Size: 2, MinSize: 2, PGs: 8}},
+		OSDs:  []objstore.OSDInfo{{Host: "a", Weight: 1, Up: true, In: true}, {ID: 1, Host: "a", Weight: 1, In: true}},
+	}
+	if got := strings.Join(New(cm, map[int]Report{0: {}}).whyLeaderless(cm, 8), "\n"); !strings.Contains(got, "--replace osd.1 --force") {
+		t.Error(got)
+	}
+}

@@ -78,6 +78,9 @@ func (st *Status) whyLeaderless(cm *objstore.Map, n int) (causes []string) {
 	if host := st.serverToFence(cm); host != "" {
 		return append(causes, fmt.Sprintf("mail waits for server %s: restart its down or failed OSDs, or %s", host, failoverAdvice(host)))
 	}
+	if isDiskPair(cm) && len(broken) == 1 {
+		causes = append(causes, fmt.Sprintf("if that disk is dead, mount a new one, and run 'pillarbox setup --disk DIR --replace osd.%d --force'", slices.Collect(maps.Keys(broken))[0]))
+	}
 	if noReplica > 0 && len(silent) > 0 { // otherwise PG_LOST names them
 		causes = append(causes, fmt.Sprintf("%s no replica on a running OSD: %s", plural.Count(noReplica, "placement group has", "placement groups have"), SilentAdvice(silent)))
 	}

@@ -250,7 +250,7 @@ func fragilePools(cm *objstore.Map) (list []string) {
 		case len(cm.OSDs) < 2 || p.Outside != nil:
 		case p.Size == 1:
 			list = append(list, fmt.Sprintf("pool %s has size 1: a failed disk loses mail; run 'pillarbox pool set %[1]s size 3'", p.Name))
-		case p.Size == 2 && p.Kind == objstore.MetaPool && len(cm.OSDs) == 2 && cm.OSDs[0].Host == cm.OSDs[1].Host:
+		case p.Kind == objstore.MetaPool && isDiskPair(cm):
 			list = append(list, fmt.Sprintf("pool %s has size 2: a majority needs both replicas; add a third disk with 'pillarbox setup --disk DIR', or a second server and a witness", p.Name))
 		case p.Size == 2 && p.Kind == objstore.MetaPool && !cm.HasFlag(objstore.FlagManualFailover):
 			list = append(list, fmt.Sprintf("pool %s has size 2: a majority needs both replicas; run 'pillarbox pool set %[1]s size 3'", p.Name))
@@ -298,4 +298,9 @@ func (st *Status) Add(c HealthCheck) {
 	if c.Severity == HealthErr {
 		st.Checks[i].Severity = HealthErr
 	}
+}
+
+// isDiskPair reports whether the cluster is one server that writes every change to both of its disks.
+func isDiskPair(cm *objstore.Map) bool {
+	return len(cm.OSDs) == 2 && cm.OSDs[0].Host == cm.OSDs[1].Host && cm.Meta().Size == 2
 }
