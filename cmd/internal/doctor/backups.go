@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/internal/accountkeys"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/program"
 	"pillarbox/objstore/seal"
 )
@@ -39,6 +40,9 @@ func (h *Host) checkBackups(ctx context.Context, r *Result) {
 		default:
 			r.examined("the last one began %v ago", time.Duration(*b.AgeSeconds)*time.Second)
 			s.reportCodes("BACKUP_", r)
+			if s.lacksBackupJob() {
+				r.add(Finding{Problem: "No host of the cluster is known to write further backups.", Advice: none.Advice, Fix: none.Fix})
+			}
 		}
 		if b.MaxAgeSeconds == 0 {
 			f := automatic("Health will not warn promptly when backups stop.", change{apply: "pillarbox backup max-age 36h " + s.argument})
@@ -52,6 +56,12 @@ func (h *Host) checkBackups(ctx context.Context, r *Result) {
 			r.add(f)
 		}
 	}
+}
+
+// lacksBackupJob notices at once that the host with the job has left. Health notices only when a backup is overdue.
+func (s store) lacksBackupJob() bool {
+	isBackup := func(j moncmd.Job) bool { return j.Kind == moncmd.BackupJob }
+	return len(s.hosts) > 0 && !s.readOnly && !slices.ContainsFunc(s.hosts, func(h moncmd.HostInfo) bool { return slices.ContainsFunc(h.Jobs, isBackup) })
 }
 
 func (h *Host) checkBackupService(ctx context.Context, backup *service, r *Result) {

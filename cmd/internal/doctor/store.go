@@ -26,7 +26,8 @@ type store struct {
 	argument string // names it in a command
 	status   *mon.Status
 	tier     objstore.TierRules
-	readOnly bool // it is a standby
+	hosts    []moncmd.HostInfo // nil without an admin's credentials, or from an older monitor
+	readOnly bool              // it is a standby
 	err      error
 }
 
@@ -112,6 +113,7 @@ func (h *Host) readStores(ctx context.Context) (stores []store) {
 			cm, err := opened.Map(ctx)
 			if err == nil {
 				s.tier, s.readOnly = cm.Tier, cm.Site.ReadOnly()
+				s.hosts, err = listHosts(ctx, opened)
 			}
 			return err
 		}); err != nil {
@@ -135,6 +137,16 @@ func (h *Host) readStores(ctx context.Context) (stores []store) {
 		return []store{{err: errors.New("this host has no credentials that may read the store's status; run doctor on a monitor's host too")}}
 	}
 	return stores
+}
+
+func listHosts(ctx context.Context, s *admin.Store) (hosts []moncmd.HostInfo, err error) {
+	if requireRole(s, pki.Admin) == nil {
+		hosts, err = monop.HostList.Call(ctx, s.Command, moncmd.None{})
+	}
+	if errors.Is(err, objstore.Unsupported) || errors.Is(err, objstore.Invalid) { // an older monitor
+		return nil, nil
+	}
+	return hosts, err
 }
 
 // severalMailHosts reports whether other hosts write to the store of a mount.

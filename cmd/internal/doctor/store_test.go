@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
@@ -43,6 +44,18 @@ func TestMovingDataIsNoProblem(t *testing.T) {
 		var r Result
 		if (store{status: &mon.Status{Health: mon.HealthWarn, Checks: checks}}).judgeHealth(&r); r.status() != want {
 			t.Errorf("%v: got %+v, want %s", checks, r, want)
+		}
+	}
+}
+
+func TestBackupJobLeavesWithItsHost(t *testing.T) {
+	host := func(kind moncmd.JobKind) moncmd.HostInfo {
+		return moncmd.HostInfo{HostReport: moncmd.HostReport{Jobs: []moncmd.Job{{Kind: kind}}}}
+	}
+	hosts := []moncmd.HostInfo{host(moncmd.MountJob), host(moncmd.BackupJob)}
+	for known, want := range []bool{false, true, false} {
+		if got := (store{hosts: hosts[:known]}).lacksBackupJob(); got != want {
+			t.Errorf("with %d known hosts: got %t", known, got)
 		}
 	}
 }
