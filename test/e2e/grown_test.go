@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -32,6 +33,9 @@ func TestGrownSite(t *testing.T) {
 	do("delay s2 4ms", "loss s3 1%", "kill osd.0")
 	g.step("load with faults", g.awaitLoad)
 	do("start osd.0", "delay s2 0", "loss s3 0", "backup")
+	if hosts := g.admin("host", "ls"); !regexp.MustCompile(`(?m)^s1 .*\bbackup\b`).MatchString(hosts) {
+		t.Errorf("s1 is not listed with its backup job:\n%s", hosts)
+	}
 	g.wantAllMail("after the faults")
 	g.awaitStandby()
 	g.AwaitHealth("s1")

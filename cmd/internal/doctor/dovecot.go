@@ -85,6 +85,7 @@ func (h *Host) checkDovecotSettings(ctx context.Context, d *dovecot.Settings, r 
 	if users, err := h.users(); !r.failed(err) && len(users)+len(d.Lookups()) == 0 && !h.inStore(d.Value("home")) &&
 		!slices.ContainsFunc(paths, func(p dovecot.Path) bool { return p.Kind == dovecot.Mail && filepath.IsAbs(p.Path) }) {
 		r.advise(pointDovecot, "No user of Dovecot has a home in the store.")
+		return // an inbox that moved into such a home would still be outside
 	}
 	for _, p := range paths {
 		if filepath.IsAbs(p.Path) && !h.inStore(p.Path) {

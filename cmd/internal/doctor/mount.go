@@ -176,7 +176,7 @@ func (h *Host) checkNamespace(pid int, r *Result) error {
 		default:
 			r.add(Finding{
 				Problem: "The mount " + e.Point + " is dead.", Fix: program.Line("umount -l %s", e.Point),
-				Advice: "A bind mount breaks whenever the store restarts. Replace it with a symbolic link.",
+				Advice: "Then mount the store again. If this is a bind mount, use a symbolic link instead, which survives a restart of the store.",
 			})
 		}
 	}

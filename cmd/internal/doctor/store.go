@@ -143,7 +143,7 @@ func listHosts(ctx context.Context, s *admin.Store) (hosts []moncmd.HostInfo, er
 	if requireRole(s, pki.Admin) == nil {
 		hosts, err = monop.HostList.Call(ctx, s.Command, moncmd.None{})
 	}
-	if errors.Is(err, objstore.Unsupported) || errors.Is(err, objstore.Invalid) { // an older monitor
+	if errors.Is(err, objstore.Invalid) { // an older monitor
 		return nil, nil
 	}
 	return hosts, err

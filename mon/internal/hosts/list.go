@@ -169,10 +169,27 @@ func (v *inventory) addCredentials() {
 	}
 }
 
+// hostOfRun uses the credential's address if several hosts have one host name.
+func (v *inventory) hostOfRun(r Run) *moncmd.HostInfo {
+	known := v.userOf(r.Credential, r.Hostname)
+	aliases := v.aliases[r.Hostname]
+	if known.Name != "" || len(aliases) == 0 {
+		return known
+	}
+	for _, c := range v.Credentials {
+		for _, name := range aliases {
+			if c.Name == r.Credential && c.Addr == v.host(name).Addr {
+				return v.host(name)
+			}
+		}
+	}
+	return v.host(aliases[0]) // probably one machine, whose OSDs name several hosts
+}
+
 func (v *inventory) addBackups() {
 	for _, r := range v.Runs {
 		if v.Map.Revoked.Check(r.Credential, r.Epoch) == nil {
-			addJob(v.userOf(r.Credential, r.Hostname), r.Job)
+			addJob(v.hostOfRun(r), r.Job)
 		}
 	}
 	for _, c := range v.Credentials { // release 0.4 left no other trace of the job
