@@ -15,9 +15,12 @@ import (
 // UIDListLock is the file that Dovecot holds to change the UID list or the keywords.
 const UIDListLock = UIDListFile + ".lock"
 
-const lockTimeout = 2 * time.Minute
+const (
+	staleLockAge = 2 * time.Minute // Dovecot's limit; it touches a lock that it holds for long
+	lockTimeout  = staleLockAge + 10*time.Second
+)
 
-// WithLock calls fn while it holds a lock file in dir.
+// WithLock calls fn while it holds a lock file in dir. It overrides a stale one, as a killed command leaves.
 func WithLock(ctx context.Context, dir *os.File, name string, fn func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
@@ -27,10 +30,22 @@ func WithLock(ctx context.Context, dir *os.File, name string, fn func() error) e
 			return errors.Join(unix.Close(fd), fn(), unix.Unlinkat(int(dir.Fd()), name, 0))
 		}
 		if errors.Is(err, unix.EEXIST) {
-			err = wait.Sleep(ctx, 50*time.Millisecond)
+			err = errors.Join(removeIfStale(dir, name), wait.Sleep(ctx, 50*time.Millisecond))
 		}
 		if err != nil {
 			return fmt.Errorf("take the lock %s in %s: %w", name, dir.Name(), err)
 		}
 	}
+}
+
+func removeIfStale(dir *os.File, name string) error {
+	var st unix.Stat_t
+	err := unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
+	if err == nil && time.Since(time.Unix(st.Mtim.Unix())) > staleLockAge {
+		err = unix.Unlinkat(int(dir.Fd()), name, 0)
+	}
+	if errors.Is(err, unix.ENOENT) {
+		return nil
+	}
+	return err
 }

@@ -1,0 +1,27 @@
+package maildir
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestLockOfKilledCommandIsOverriddenOnceStale(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, err := os.Open(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = dir.Close() }()
+		lock, left := filepath.Join(dir.Name(), UIDListLock), time.Now()
+		if err := errors.Join(os.WriteFile(lock, nil, 0o600), os.Chtimes(lock, left, left)); err != nil {
+			t.Fatal(err)
+		}
+		if err := WithLock(t.Context(), dir, UIDListLock, func() error { return nil }); err != nil || time.Since(left) < staleLockAge {
+			t.Errorf("after %v: %v", time.Since(left), err)
+		}
+	})
+}
