@@ -165,10 +165,17 @@ func runPlan(c *cli.Context, plan *setup.Plan) error {
 	if plan.Token != nil {
 		writeNextMachine(c, &text, plan)
 	}
-	if err := cmp.Or(showText(c, plan, text.String()), restoredError(plan.Restored)); err != nil || plan.Health != mon.HealthErr {
+	if err := cmp.Or(showText(c, plan, text.String()), restoredError(plan.Restored), unskippedError(plan)); err != nil || plan.Health != mon.HealthErr {
 		return err
 	}
 	return failure(exitFailure, "%s", plan.Health)
+}
+
+func unskippedError(plan *setup.Plan) error {
+	if plan.UnskippedAccounts == 0 {
+		return nil
+	}
+	return failure(exitFailure, "the server accepts mail, but some accounts still need 'pillarbox skip-uids'; see the warning")
 }
 
 // restoredError fails a setup whose restore lacks something, or could not check everything.

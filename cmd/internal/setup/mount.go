@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"os"
 
+	"golang.org/x/sys/unix"
+
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/mon"
@@ -68,9 +70,17 @@ func (m *machine) addMount(ctx context.Context) {
 	case m.store.dir != "" || !inService(ctx, unit):
 		m.add("mount the store on "+point, m.mount)
 	case m.opt.KeyFile != "":
-		m.add("reload the mount", func(ctx context.Context) error { return systemctl(ctx, "reload", unit) })
+		m.add("reload the mount", reloadMount)
 	}
 	m.add("check the mount", m.checkMount)
+}
+
+func reloadMount(ctx context.Context) error {
+	unit := mountService.unit()
+	if err := systemctl(ctx, "reload", unit); err != nil {
+		return fmt.Errorf("%w; its log ends with: %s", err, lastLogLine(ctx, unit))
+	}
+	return nil
 }
 
 func mountHealth(ctx context.Context, point string) (*mon.Status, error) {
@@ -104,7 +114,22 @@ func (m *machine) mount(ctx context.Context) error {
 			m.warn(fmt.Sprintf("root can write into %s while the store is unmounted, because 'chattr +i' failed: %v", point, err))
 		}
 	}
-	return m.start(ctx, mountService.unit())
+	var bare unix.Stat_t
+	hasOwner := unix.Stat(point, &bare) == nil && bare.Uid != 0
+	if err := m.start(ctx, mountService.unit()); err != nil || !hasOwner || m.joining || !m.server {
+		return err
+	}
+	return adoptOwner(point, &bare)
+}
+
+// adoptOwner gives an unused store the owner and mode of its mount point, so that the mail servers can create accounts.
+func adoptOwner(point string, bare *unix.Stat_t) error {
+	var root unix.Stat_t
+	entries, err := os.ReadDir(point)
+	if err = cmp.Or(err, unix.Stat(point, &root)); err != nil || len(entries) > 0 || root.Uid != 0 {
+		return err
+	}
+	return cmp.Or(os.Chown(point, int(bare.Uid), int(bare.Gid)), unix.Chmod(point, bare.Mode&0o7777))
 }
 
 func (m *machine) enroll(ctx context.Context, s service) error {

@@ -49,6 +49,8 @@ type Plan struct {
 	Pending []string `json:"pending,omitempty"` // the servers that have yet to change their addresses
 
 	Restored *restore.Result `json:"restored,omitempty"`
+	// UnskippedAccounts counts the restored accounts that may reuse UIDs. A warning has the remedy.
+	UnskippedAccounts int `json:"unskipped_accounts,omitempty"`
 
 	actions []action
 	env     Env

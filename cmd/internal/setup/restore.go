@@ -96,7 +96,7 @@ func (m *machine) restoreStore(ctx context.Context) error {
 	return nil
 }
 
-// skipUIDs only warns of single accounts, because dbox and mbox need Dovecot, which may not be installed yet.
+// skipUIDs continues past single accounts, because dbox and mbox need Dovecot, which may not be installed yet.
 func (m *machine) skipUIDs(ctx context.Context) error {
 	start, err := os.Stat(restoreFile)
 	if err != nil {
@@ -104,7 +104,7 @@ func (m *machine) skipUIDs(ctx context.Context) error {
 	}
 	show := m.throttledProgress()
 	r, err := uidskip.Run(ctx, uidskip.Options{Path: m.opt.Mount, Since: start.ModTime(), Progress: func(n int) { show(plural.Count(n, "account", "accounts")) }})
-	if r.Failed > 0 {
+	if m.UnskippedAccounts = r.Failed; r.Failed > 0 {
 		m.warn(fmt.Sprintf("%s may reuse the UIDs of lost mail (%s); once Dovecot runs, run 'pillarbox skip-uids --since %s %s'",
 			plural.Count(r.Failed, "account", "accounts"), r.Failures[0], start.ModTime().UTC().Format(time.RFC3339), m.opt.Mount))
 	}

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -95,7 +96,9 @@ func (m *machine) findCluster(ctx context.Context) (err error) {
 	case isMember && confOf(h.monDir()).Initial == "" && joined(h.monDir()) && !joined(adminDir) && !active(ctx, monUnit):
 		m.founding = true // its monitor has never run
 	case isMember:
-		if m.cm, err = m.cluster.readMap(ctx); err != nil {
+		if m.cm, err = m.cluster.readMap(ctx); errors.Is(err, objstore.NotPermitted) {
+			return fmt.Errorf("this host belongs to a cluster that refuses it: %w; if it was retired, first follow \"Start over\" in docs/cluster.md", err)
+		} else if err != nil {
 			return fmt.Errorf("this host belongs to a cluster that it cannot use: %w; check 'systemctl status pillarbox-mon' on the servers", err)
 		}
 	case token != nil:
