@@ -16,7 +16,7 @@ const (
 func bootMailHost(t *testing.T) *patient {
 	p := bootPatient(t)
 	p.skip += ",backups"
-	p.run("systemctl stop exim4; rm /usr/sbin/exim4; systemctl enable --now pillarbox-mount; install -d -o 5000 -g 5000 /mail/example.org/alice")
+	p.run("systemctl stop exim4; rm /usr/sbin/exim4; systemctl enable --now pillarbox-mount; install -d -o 5000 -g 5000 /mail/example.org/alice" + restartDovecot)
 	return p
 }
 
@@ -28,8 +28,9 @@ import imaplib, smtplib, sys, time
 imap = imaplib.IMAP4("127.0.0.1")
 imap.login(sys.argv[2], "x")
 before = imap.select()
+assert before[0] == "OK", before
 smtplib.SMTP("127.0.0.1", local_hostname="test").sendmail("", sys.argv[1], "Subject: test\r\n\r\n")
-while imap.select() == before: time.sleep(0.1)
+while int(imap.select()[1][0]) <= int(before[1][0]): time.sleep(0.1)
 END`)
 }
 

@@ -60,7 +60,7 @@ func (t *tracer) checkAccess(ctx context.Context, name, inbox string) error {
 	if master, err := t.dovecot.Master(); err != nil {
 		return err
 	} else if !master.Sees(dir) {
-		t.result.fix("systemctl restart dovecot", "The running Dovecot does not see the mount.")
+		t.result.add(automatic("The running Dovecot does not see the mount.", change{apply: "systemctl try-restart dovecot"}))
 	}
 	entry, err := program.Output(ctx, "doveadm", "user", "-u", "--", name)
 	if err != nil {
