@@ -88,7 +88,8 @@ func recordRun(ctx context.Context, m *Monitor, kind moncmd.JobKind, place strin
 		return err
 	}
 	return db.WriteRecord(ctx, database{m}, fmt.Sprint(hosts.PrefixRun, actor.Name, "/", kind), hosts.Run{
-		Job: moncmd.Job{Kind: kind, Place: place, Credential: actor.Name}, Hostname: access.HostnameOf(ctx), Epoch: cm.Epoch, Time: m.now().UTC(),
+		Job:      moncmd.Job{Kind: kind, Place: place, Credential: actor.Name},
+		Hostname: access.HostnameOf(ctx), Addr: actor.Addr, Epoch: cm.Epoch, Time: m.now().UTC(),
 	})
 }
 

@@ -33,8 +33,8 @@ func TestGrownSite(t *testing.T) {
 	do("delay s2 4ms", "loss s3 1%", "kill osd.0")
 	g.step("load with faults", g.awaitLoad)
 	do("start osd.0", "delay s2 0", "loss s3 0", "backup")
-	if hosts := g.admin("host", "ls"); !regexp.MustCompile(`(?m)^s1 .*\bbackup\b`).MatchString(hosts) {
-		t.Errorf("s1 is not listed with its backup job:\n%s", hosts)
+	if hosts := g.admin("host", "ls"); !regexp.MustCompile(`(?m)^s3 .*\bbackup\b`).MatchString(hosts) {
+		t.Errorf("s3 is not listed with its backup job:\n%s", hosts)
 	}
 	g.wantAllMail("after the faults")
 	g.awaitStandby()

@@ -169,18 +169,16 @@ func (v *inventory) addCredentials() {
 	}
 }
 
-// hostOfRun uses the credential's address if several hosts have one host name.
+// hostOfRun uses the run's address if several hosts have one host name.
 func (v *inventory) hostOfRun(r Run) *moncmd.HostInfo {
 	known := v.userOf(r.Credential, r.Hostname)
 	aliases := v.aliases[r.Hostname]
 	if known.Name != "" || len(aliases) == 0 {
 		return known
 	}
-	for _, c := range v.Credentials {
-		for _, name := range aliases {
-			if c.Name == r.Credential && c.Addr == v.host(name).Addr {
-				return v.host(name)
-			}
+	for _, name := range aliases {
+		if h := v.host(name); h.Addr == r.Addr {
+			return h
 		}
 	}
 	return v.host(aliases[0]) // probably one machine, whose OSDs name several hosts

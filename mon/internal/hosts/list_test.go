@@ -53,11 +53,11 @@ func TestList(t *testing.T) {
 
 func TestJobOnOneOfTwoHostsWithOneHostName(t *testing.T) {
 	admin := used("admin", "debian")
-	admin.Addr = "192.0.2.2"
+	admin.Addr = "192.0.2.1" // a later command
 	list := Sources{
 		Map:         &objstore.Map{OSDs: []objstore.OSDInfo{{Host: "s1", Addr: "192.0.2.1:7110"}, {ID: 1, Host: "s2", Addr: "192.0.2.2:7110"}}},
 		Credentials: []access.Credential{used("osd.0", "debian"), used("osd.1", "debian"), admin},
-		Runs:        []Run{{Job: moncmd.Job{Kind: moncmd.BackupJob, Credential: "admin"}, Hostname: "debian"}},
+		Runs:        []Run{{Job: moncmd.Job{Kind: moncmd.BackupJob, Credential: "admin"}, Hostname: "debian", Addr: "192.0.2.2"}},
 	}.List()
 	if len(list) != 2 || len(list[0].Jobs) != 0 || len(list[1].Jobs) != 1 {
 		t.Errorf("got %+v, want the job on s2", list)

@@ -40,6 +40,7 @@ func (r *Record) Add(credentials ...string) { r.Credentials = union(r.Credential
 type Run struct {
 	moncmd.Job
 	Hostname string    `json:"hostname,omitempty"`
+	Addr     string    `json:"addr,omitempty"`
 	Epoch    uint64    `json:"epoch"`
 	Time     time.Time `json:"time"`
 }
