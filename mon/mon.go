@@ -372,7 +372,7 @@ func (m *Monitor) commit(ctx context.Context, key string, rev int64, ops ...clie
 	if err != nil {
 		return false, m.cause(err)
 	}
-	m.etcd.Server.Backend().ForceCommit()
+	m.flush()
 	return res.Succeeded, nil
 }
 

@@ -63,7 +63,7 @@ func (m *Monitor) reclaim(ctx context.Context) error {
 	alarms := m.spaceAlarms()
 	if (len(alarms) > 0 || m.fragmented()) && time.Now().UnixNano() >= m.defragAfter.Load() {
 		// Defragmenting needs free disk space. Without it, etcd still reuses the free pages.
-		if err := m.etcd.Server.Defragment(); err != nil {
+		if err := crashOnPanic(m.etcd.Server.Defragment); err != nil {
 			m.log.Warn("cannot defragment the monitor's database", "err", err)
 			m.defragAfter.Store(time.Now().Add(reclaimTime).UnixNano())
 		}
@@ -77,9 +77,8 @@ func (m *Monitor) reclaim(ctx context.Context) error {
 		}
 	}
 	if len(alarms) > 0 {
-		be := m.etcd.Server.Backend()
-		be.ForceCommit()
-		m.log.Warn("the monitor's database was full; compacted it and cleared the alarm", "bytes", be.Size())
+		m.flush()
+		m.log.Warn("the monitor's database was full; compacted it and cleared the alarm", "bytes", m.etcd.Server.Backend().Size())
 	}
 	return nil
 }
@@ -109,7 +108,10 @@ func (m *Monitor) spaceAlarms() (alarms []*etcdserverpb.AlarmMember) {
 
 // compact drops all history, on every monitor.
 func (m *Monitor) compact(ctx context.Context) error {
-	_, err := m.client.Compact(ctx, m.etcd.Server.KV().Rev(), clientv3.WithCompactPhysical())
+	err := crashOnPanic(func() error {
+		_, err := m.client.Compact(ctx, m.etcd.Server.KV().Rev(), clientv3.WithCompactPhysical())
+		return err
+	})
 	if err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
 		return fmt.Errorf("compact the monitor's database: %w", m.cause(err))
 	}

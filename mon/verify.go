@@ -100,7 +100,7 @@ func (m *Monitor) verifyDatabase(ctx context.Context) error {
 	if err := errors.Join(m.checkDisk(), m.compact(ctx)); err != nil {
 		return errors.Join(damage, err)
 	}
-	m.etcd.Server.Backend().ForceCommit()
+	m.flush()
 	err := m.files.checkDatabase(ctx)
 	switch {
 	case errors.As(err, new(revisionError)):

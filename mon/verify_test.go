@@ -166,7 +166,7 @@ func TestDamageWhileRunning(t *testing.T) {
 			dir := clone(t, from)
 			out, _ := exec.Command(os.Args[0], "-test.run=^TestDamageWhileRunning$", "-test.timeout=1m", "-test.v", fmt.Sprintf("-trial=%d:%s", n, dir)).CombinedOutput() // it never succeeds
 			if bytes.Contains(out, []byte("WRONG")) || bytes.Contains(out, []byte("test timed out")) || !bytes.Contains(out, []byte("damaging")) {
-				t.Fatalf("%.6000s", out)
+				t.Fatalf("%s", out)
 			}
 			after := want
 			for _, match := range regexp.MustCompile(`issued (\d+)`).FindAllSubmatch(out, -1) {
@@ -221,6 +221,24 @@ func damageAndUse(t *testing.T, n uint64, dir string) {
 	}
 	fmt.Println("finished")
 	os.Exit(1) // like kill -9
+}
+
+// A caller that survived the panic would leave the monitor waiting for etcd's locks.
+func TestPanicInCommitEndsProcess(t *testing.T) {
+	if *trialFlag != "" {
+		m := open(t, *trialFlag)
+		m.flush()
+		path := dbPath(m.files.dir)
+		metaPages := 2 * os.Getpagesize()
+		overwrite(t, path, metaPages, make([]byte, int(m.etcd.Server.Backend().Size())-metaPages))
+		defer func() { fmt.Println("survived", recover()); os.Exit(0) }()
+		m.flush()
+		return
+	}
+	out, err := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=1m", "-trial="+t.TempDir()).CombinedOutput()
+	if err == nil || !bytes.Contains(out, []byte("panic: assertion failed")) {
+		t.Errorf("%v: %s", err, out)
+	}
 }
 
 // flipRevision changes the revision that the current record of a key states. No checksum covers it.
