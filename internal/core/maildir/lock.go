@@ -1,6 +1,7 @@
 package maildir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,10 +16,30 @@ import (
 // UIDListLock is the file that Dovecot holds to change the UID list or the keywords.
 const UIDListLock = UIDListFile + ".lock"
 
+// StaleLockAge is when Dovecot overrides an unchanged lock file.
+const StaleLockAge = 2 * time.Minute
+
 const (
-	staleLockAge = 2 * time.Minute // Dovecot's limit; it touches a lock that it holds for long
-	lockTimeout  = staleLockAge + 10*time.Second
+	lockTimeout   = StaleLockAge + 10*time.Second
+	touchInterval = 10 * time.Second
 )
+
+// KeepFresh calls touch periodically while fn runs, so that a lock file does not become stale.
+func KeepFresh(touch, fn func() error) error {
+	running, stop := context.WithCancel(context.Background())
+	defer stop()
+	touched := make(chan error, 1)
+	go func() {
+		var failed error
+		for wait.Sleep(running, touchInterval) == nil {
+			failed = cmp.Or(failed, touch())
+		}
+		touched <- failed
+	}()
+	err := fn()
+	stop()
+	return errors.Join(err, <-touched)
+}
 
 // WithLock calls fn while it holds a lock file in dir. It overrides a stale one, as a killed command leaves.
 func WithLock(ctx context.Context, dir *os.File, name string, fn func() error) error {
@@ -27,7 +48,8 @@ func WithLock(ctx context.Context, dir *os.File, name string, fn func() error) e
 	for {
 		fd, err := unix.Openat(int(dir.Fd()), name, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, 0o644)
 		if err == nil {
-			return errors.Join(unix.Close(fd), fn(), unix.Unlinkat(int(dir.Fd()), name, 0))
+			touch := func() error { return unix.UtimesNanoAt(int(dir.Fd()), name, nil, unix.AT_SYMLINK_NOFOLLOW) }
+			return errors.Join(unix.Close(fd), KeepFresh(touch, fn), unix.Unlinkat(int(dir.Fd()), name, 0))
 		}
 		if errors.Is(err, unix.EEXIST) {
 			err = errors.Join(removeIfStale(dir, name), wait.Sleep(ctx, 50*time.Millisecond))
@@ -41,7 +63,7 @@ func WithLock(ctx context.Context, dir *os.File, name string, fn func() error) e
 func removeIfStale(dir *os.File, name string) error {
 	var st unix.Stat_t
 	err := unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
-	if err == nil && time.Since(time.Unix(st.Mtim.Unix())) > staleLockAge {
+	if err == nil && time.Since(time.Unix(st.Mtim.Unix())) > StaleLockAge {
 		err = unix.Unlinkat(int(dir.Fd()), name, 0)
 	}
 	if errors.Is(err, unix.ENOENT) {

@@ -16,10 +16,8 @@ import (
 )
 
 const (
-	// staleLockAge is when Dovecot overrides an unchanged lock file.
-	staleLockAge = 2 * time.Minute
-	lockTimeout  = staleLockAge + time.Minute
-	lockPoll     = 50 * time.Millisecond
+	lockTimeout = maildir.StaleLockAge + time.Minute
+	lockPoll    = 50 * time.Millisecond
 )
 
 // destination implements mailmerge.Destination without a mount.
@@ -124,7 +122,11 @@ func (d destination) WithLock(ctx context.Context, file string, fn func() error)
 		var lock objstore.Attr
 		lock, err = d.fs.Make(ctx, objstore.Create{Parent: dir.Ino, Name: name, Mode: objstore.ModeRegular | 0o644, Uid: dir.Uid, Gid: dir.Gid})
 		if err == nil {
-			return errors.Join(fn(), d.fs.Remove(context.WithoutCancel(ctx), objstore.Remove{Parent: dir.Ino, Name: name, Only: lock.Ino}))
+			touch := func() error {
+				_, err := d.fs.SetAttr(ctx, objstore.SetAttr{Ino: lock.Ino, Set: objstore.SetMtime, Mtime: time.Now().UnixNano()}, false, cachefs.Caller{})
+				return err
+			}
+			return errors.Join(maildir.KeepFresh(touch, fn), d.fs.Remove(context.WithoutCancel(ctx), objstore.Remove{Parent: dir.Ino, Name: name, Only: lock.Ino}))
 		}
 		if errors.Is(err, objstore.Exist) && time.Since(began) < lockTimeout {
 			err = errors.Join(wait.Sleep(ctx, lockPoll), d.removeStaleLock(ctx, dir.Ino, name))
@@ -140,7 +142,7 @@ func (d destination) removeStaleLock(ctx context.Context, dir objstore.Ino, name
 		if err != nil {
 			return err
 		}
-		stale := time.Since(time.Unix(0, lock.Ctime)) > staleLockAge
+		stale := time.Since(time.Unix(0, lock.Ctime)) > maildir.StaleLockAge
 		if !stale && maildir.IsMarkedLock(name, lock.Rdev) {
 			held, err := d.fs.LockFileHeld(ctx, lock.Ino)
 			stale = err == nil && !held // older releases cannot tell
