@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"slices"
+
+	"golang.org/x/time/rate"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
@@ -32,9 +35,11 @@ func (l listing) find(key objectKey) *listedObject {
 }
 
 // takeListing lists a location after a backup, and adds the recorded checksums.
-func takeListing(ctx context.Context, store pool.Store, file *checksumFile) (l listing, _ error) {
+func takeListing(ctx context.Context, store pool.Store, file *checksumFile, log *slog.Logger) (l listing, _ error) {
 	var marker objectKey
+	progress := rate.Sometimes{Interval: progressInterval}
 	err := pool.Each(ctx, store, func(o pool.Object) error {
+		progress.Do(func() { log.Info("comparing the backup with the provider's listing", "objects", len(l)) })
 		l = append(l, listedObject{key: keyOf(o.Name), size: uint32(min(o.Size, math.MaxUint32)), listed: listedChecksum(o)})
 		if ship.Is(o.Name) && ship.NeededByBackups(o.Name) {
 			marker = keyOf(o.Name)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"pillarbox/internal/adminapi"
 	"pillarbox/objstore"
@@ -85,10 +86,13 @@ func (k *lockKeeper) finish(ctx context.Context, pass *lockPass) (int64, error) 
 	if pass.Done {
 		return 0, nil
 	}
-	k.log.Info("extending the Object Lock of the backups", "until", k.lock.Until())
+	progress := rate.Sometimes{Interval: progressInterval}
 	var extended atomic.Int64
 	covered, began := pass.After, k.lock.From.Add(time.Second) // the provider's time is truncated
 	for from := ""; !pass.Done; {
+		progress.Do(func() {
+			k.log.Info("extending the Object Lock of the backups", "until", k.lock.Until(), "objects", extended.Load())
+		})
 		list, next, err := k.bucket.List(ctx, from)
 		if err != nil {
 			return extended.Load(), err

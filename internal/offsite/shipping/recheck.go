@@ -22,6 +22,8 @@ const (
 	listingInterval = (6*24 + 12) * time.Hour
 	// maxRepairs allows one repair for the listing, and one for the share that is read back.
 	maxRepairs = 2
+	// progressInterval separates the log lines of a pass over all objects.
+	progressInterval = 30 * time.Second
 )
 
 // verification is the progress of reading a location's objects back, a share after each backup.
@@ -109,8 +111,7 @@ func (v *verifier) account(read int64) {
 // checkListing compares a backup with the provider's listing. It reads the indexes even beyond the
 // allowance. An object that differs counts as damaged, unless a download shows that it is intact.
 func (v *verifier) checkListing(ctx context.Context, m *meter, allowance int64, backups *ship.Backups, b *ship.Backup) (damaged []string, _ error) {
-	v.log.Info("comparing the backup with the provider's listing")
-	l, err := takeListing(ctx, m, v.checksums)
+	l, err := takeListing(ctx, m, v.checksums, v.log)
 	if err != nil {
 		return nil, err
 	}
