@@ -172,7 +172,7 @@ func (c *checker) create(ctx context.Context) error {
 	case errors.Is(err, objstore.Exist):
 		return c.store.Create(ctx, c.track("created"), []byte(content))
 	case err == nil || errors.Is(err, objstore.Unsupported):
-		return drawback("not supported; log shipping needs an extra request to detect a takeover")
+		return drawback("not supported, which needs no action; log shipping makes an extra request to detect a takeover")
 	}
 	return err
 }

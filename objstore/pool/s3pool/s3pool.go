@@ -128,6 +128,8 @@ func (s *Store) fail(what, name string, err error) error {
 		err = &pool.MissingLocation{Setting: "bucket", Name: s.bucket}
 	case code == "ExpiredToken" || code == "InvalidToken" || code == "TokenRefreshRequired": // these have status 400
 		err = fmt.Errorf("%w: renew session_token: %w", objstore.NotPermitted, err)
+	case code == "AuthorizationHeaderMalformed" || code == "PermanentRedirect":
+		err = fmt.Errorf("%w: check \"region\" in the pool file: %w", objstore.Unavailable, err)
 	case code == "InvalidObjectState":
 		err = fmt.Errorf("%w: the object is archived; restore it at the provider, and remove any rule that archives objects: %w", objstore.NotPermitted, err)
 	case code == "AccessDenied" && what == "get":
