@@ -64,6 +64,7 @@ const (
 	MountClient       = access.MountClient
 	GatewayClient     = access.GatewayClient
 	ShipperClient     = access.ShipperClient
+	CandidateClient   = access.CandidateClient
 	LibraryClient     = access.LibraryClient
 	UnknownClient     = access.UnknownClient
 	CredentialValid   = access.CredentialValid

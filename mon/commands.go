@@ -208,6 +208,9 @@ func flag(on bool) editFunc[moncmd.Flag] {
 		if !slices.Contains(known, req.Name) {
 			return fmt.Errorf("flag %q: must be one of %s: %w", req.Name, strings.Join(known, ", "), objstore.Invalid)
 		}
+		if req.Name == objstore.FlagShipped && !on && cm.Site.Source == moncmd.SourceReplaced {
+			return fmt.Errorf("a restored store has taken over the external pools, and this cluster's mounts would delete its mail there: %w", objstore.NotPermitted)
+		}
 		cm.Flags = slices.DeleteFunc(cm.Flags, func(f string) bool { return f == req.Name })
 		if on {
 			cm.Flags = append(cm.Flags, req.Name)

@@ -53,7 +53,7 @@ func (m *Monitor) noteCoverage(ctx context.Context, st *Status, cm *objstore.Map
 		}
 		status.Note(st, string(objstore.PoolNotCovered), HealthWarn, plural.Word(len(pools), "log shipping may not cover the files in %d pool", "log shipping may not cover the files in %d pools"), pools)
 	} else if files := *st.Uncovered; files > 0 {
-		detail := fmt.Sprintf("a rebuild cannot restore %s; %s", plural.Count(files, "file", "files"), advice)
+		detail := fmt.Sprintf("a restore would lack %s; %s", plural.Count(files, "file", "files"), advice)
 		st.Add(HealthCheck{Code: string(objstore.PoolNotCovered), Severity: HealthWarn, Summary: fmt.Sprintf("log shipping does not cover %s", plural.Count(files, "file", "files")), Detail: []string{detail}})
 	}
 	return err

@@ -163,6 +163,7 @@ var handlers = []handler{
 	handle(moncmd.BackupReport, (*Monitor).cmdBackupReport),
 	handle(moncmd.UncoveredReport, (*Monitor).cmdCoverageReport), // before ShipReport
 	handle(moncmd.ShipForked, (*Monitor).cmdShipForked),
+	handle(moncmd.ShipReplaced, markReplaced),
 	handle(moncmd.ShipReport, (*Monitor).cmdShipReport),
 
 	handle(moncmd.SiteGet, getSite),

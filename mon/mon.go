@@ -271,7 +271,7 @@ func (m *Monitor) update(ctx context.Context, forced bool, fn func(*objstore.Map
 			return nil, err
 		}
 		balance.Carry(prev, cm)
-		if cm.Format > max(format, baseFormat) {
+		if cm.Format > max(format, baseFormat) && !fenceIsReadable(cm) {
 			if err := m.checkFormat(ctx, cm, forced); err != nil {
 				return nil, err
 			}

@@ -226,6 +226,6 @@ func rebuiltText(opt restore.Options, r restore.Result) string {
 	case backup:
 		return text + fmt.Sprintf("restored store %s as a new store in %s: %s, all on the local disk.\n%s ... MOUNTPOINT\n", r.FSID, opt.Dir, size, up)
 	}
-	return text + fmt.Sprintf("rebuilt store %s in %s: %s of metadata and small bodies; bodies in external pools stay there.\n%s --pool %s=%s ... MOUNTPOINT\n",
+	return text + fmt.Sprintf("restored store %s in %s: %s of metadata and small bodies; bodies in external pools stay there.\n%s --pool %s=%s ... MOUNTPOINT\n",
 		r.FSID, opt.Dir, size, up, r.Pool, shellQuote(opt.From))
 }

@@ -141,7 +141,7 @@ func writeStatus(w io.Writer, st mountStatus) error {
 		case sh.Uncovered == nil:
 			row("not shipped", "an unknown number of files")
 		case *sh.Uncovered > 0:
-			row("not shipped", "%s: a rebuild cannot restore %s", plural.Count(*sh.Uncovered, "file", "files"), plural.Word(*sh.Uncovered, "it", "them"))
+			row("not shipped", "%s: a restore would lack %s", plural.Count(*sh.Uncovered, "file", "files"), plural.Word(*sh.Uncovered, "it", "them"))
 		default:
 			state = "complete"
 		}

@@ -6,7 +6,7 @@ services:
       - --settings=/etc/pillarbox/pillarbox.toml
       - --key-file=/etc/pillarbox/mail.keys
       - --pool=cloud=/etc/pillarbox/cloud.json
-      # Deliveries wait for the bucket, so a rebuild has every acknowledged message.
+      # Deliveries wait for the bucket, so a restore has every acknowledged message.
       - --durability=remote
       - --cache-dir=/var/cache/pillarbox
     volumes:

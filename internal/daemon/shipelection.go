@@ -15,6 +15,7 @@ import (
 	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/service"
+	"pillarbox/internal/version"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -56,9 +57,10 @@ type candidate struct {
 func runCandidate(ctx context.Context, opt ShipperOptions) (err error) {
 	opt.Ready = sync.OnceFunc(opt.Ready)
 	c := &candidate{opt: opt}
+	program := mon.Program{Kind: mon.CandidateClient, Place: opt.Dir, Version: version.String()}
 	err = opt.Waiter.Retry(ctx, func() (err error) {
 		// A client with MetadataOnly has no lease, and cannot lock.
-		c.cluster, err = stack.Connect(ctx, opt.Conf, stack.Options{KeyFile: opt.KeyFile, Pools: opt.Pools, Log: opt.Log})
+		c.cluster, err = stack.Connect(ctx, opt.Conf, stack.Options{KeyFile: opt.KeyFile, Pools: opt.Pools, Program: program, Log: opt.Log})
 		return service.ClusterUnreachable(err)
 	})
 	if err != nil {
@@ -200,7 +202,8 @@ func (c *candidate) checkSuccession(ctx context.Context, owner ship.Mark) error 
 	}
 	requested := c.opt.TakeOver && !datadir.IsMirror(c.opt.Dir)
 	if ours := owner.Epoch == 1 || owner.OfCluster() || owner.ID == record.Owner; owner.FSID != fsid || !ours && !requested {
-		return fault.Foreign.Errorf("pool %s belongs to store %s on host %q, which may have been restored from it; this cluster must not ship there", c.opt.Pool, owner.FSID, owner.Host)
+		foreign := fault.Foreign.Errorf("pool %s belongs to store %s on host %q, which may have been restored from it; this cluster must not ship there", c.opt.Pool, owner.FSID, owner.Host)
+		return errors.Join(foreign, fenceIfReplaced(ctx, c.opt, c.cluster.Cluster(), c.opt.Pool))
 	}
 	st, err := monop.Status.Call(ctx, c.cluster.Cluster().Member.Mons.Command, moncmd.None{})
 	if err != nil {

@@ -228,7 +228,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 		}()
 	}
 	if cause := wait.For(ctx, s.ship.Fenced()); cause == nil {
-		return fencedError{s.ship.FencedError()}
+		return errors.Join(fencedError{s.ship.FencedError()}, fenceIfReplaced(ctx, s.opt, s.cluster, s.ship.Pool.Name))
 	} else if errors.Is(cause, objstore.NotPermitted) {
 		return cause
 	}
@@ -326,7 +326,7 @@ func (s *shipper) health(ctx context.Context) *mon.Status {
 	report.TierStalled = "" // no worker asks a mirror
 	st := mon.SingleNodeStatus(s.osd.Map(), report)
 	if !s.mirror.Map().HasFlag(objstore.FlagShipped) {
-		health.Raise(st, objstore.PoolBehind.Errorf("the flag 'shipped' is not set: mail hosts remove bodies that a rebuild would need; run 'pillarbox set shipped'"))
+		health.Raise(st, objstore.PoolBehind.Errorf("the flag 'shipped' is not set: mail hosts remove bodies that a restore would need; run 'pillarbox set shipped'"))
 	}
 	if err := s.mirror.Forked(); err != nil {
 		health.Raise(st, objstore.PoolBehind.Errorf("%w", err))

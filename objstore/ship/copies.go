@@ -94,7 +94,7 @@ func (failures copyFailures) unreadable() bool {
 // report logs one of the failures.
 func (c *copier) report(failures copyFailures) {
 	for id, f := range failures {
-		c.log.Error("cannot copy some bodies to the external pool; a rebuild lacks them until a retry succeeds",
+		c.log.Error("cannot copy some bodies to the external pool; a restore lacks them until a retry succeeds",
 			"bodies", len(failures), "chunk", id.String(), "err", f.cause)
 		return
 	}

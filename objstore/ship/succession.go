@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,6 +44,15 @@ func FindOwner(ctx context.Context, store pool.Store, keys *seal.MasterKeys) (*O
 		return nil, err
 	}
 	return &Owner{*m, &Found{Mark: *m, store: store, keys: keys, sealer: s, newest: epoch}}, nil
+}
+
+// Replaces reports whether the owner is another store than fsid, and has taken the pool over from it.
+func (o *Owner) Replaces(ctx context.Context, fsid string) (bool, error) {
+	if o.FSID == fsid {
+		return false, nil
+	}
+	marks, err := o.found.Marks(ctx)
+	return slices.ContainsFunc(marks, func(m Mark) bool { return m.FSID == fsid }), err
 }
 
 // Restart fences a cluster's shipper that has not finished its first upload, and lets dir

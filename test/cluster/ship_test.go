@@ -125,7 +125,7 @@ func TestShipped(t *testing.T) {
 	m.goesOn(c, "while another host takes over")
 	c.start("ship2", copied("copy2")...)
 	c.shippedUntil(c.path("copy2"), time.Now())
-	if _, err := c.try(copied("copy1")...); err == nil || !strings.Contains(err.Error(), "rebuilt elsewhere") {
+	if _, err := c.try(copied("copy1")...); err == nil || !strings.Contains(err.Error(), "restored elsewhere") {
 		t.Errorf("the host that shipped before: %v", err)
 	}
 	m.end()

@@ -55,7 +55,7 @@ func TestTakeOverIntoCluster(t *testing.T) {
 		t.Error("the old store has acknowledged mail after the fence")
 	}
 	harness.Eventually(t, "the old store stops", node.Exited)
-	r.refused(7, "rebuilt elsewhere", append([]string{"up", "--data", r.path("node"), "--s3", "off", r.point}, r.pool...)...)
+	r.refused(7, "restored elsewhere", append([]string{"up", "--data", r.path("node"), "--s3", "off", r.point}, r.pool...)...)
 
 	r.run(slices.Concat(restore, []string{"--data", r.path("second")})...)
 	point, second := r.up("second", append([]string{"--durability", "remote"}, r.pool...)...)
@@ -88,6 +88,53 @@ func TestTakeOverIntoCluster(t *testing.T) {
 	r.awaitLogText(shipper, "this cluster must not ship there")
 	point, _ = r.up("third", r.pool...)
 	r.sameText(point, files)
+}
+
+// TestTakeOverFencesCluster takes the bucket of a cluster that still runs, or whose shipper starts later.
+func TestTakeOverFencesCluster(t *testing.T) {
+	harness.Long(t)
+	r := newRestoreTest(oneOSDCluster(t))
+	r.asAdmin("pool", "create", "cloud", "--type", "s3", "--config", r.path("cloud.json"))
+	r.asAdmin("pool", "set", "/", "cloud")
+	r.asAdmin("set", "shipped")
+	access := []string{"encrypt", "key-file=" + r.path("keys"), "pool=cloud=" + r.path("cloud.json")}
+	point, mount := r.mount("mx", access...)
+	files, accepted := map[string]string{}, map[string]string{}
+	r.write(point, map[string]string{sealedAccount + "/cur/1": oldText(1, 100_000), sealedAccount + "/new/2": "small", sealedAccount + "/tmp/3": ""}, files)
+	shipper := r.startCandidate(r.cluster, "copy")
+	r.shippedUntil(r.path("copy"), time.Now())
+	c := smallCluster(t, 1)
+	c.asAdmin(r.with("restore", "--take-over", "--from", r.path("cloud.json"))...)
+
+	attempts := 0
+	deliver := func() error {
+		attempts++
+		name := fmt.Sprint(sealedAccount, "/new/late", attempts)
+		err := put(point+"/"+name, []byte(name))
+		if err == nil {
+			accepted[name] = name
+		}
+		return err
+	}
+	wantFence := func() {
+		harness.Eventually(t, "the old cluster refuses mail", func() bool { return deliver() != nil })
+		r.awaitCode("SITE_SUPERSEDED")
+	}
+	wantFence()
+	r.wantRefusal("would delete its mail", "unset", "shipped")
+	r.wantRefusal("stop this cluster's shippers", "promote")
+	shipper.Kill()
+	r.asAdmin("promote", "--force")
+	harness.Eventually(t, "the fence is lifted", func() bool { return deliver() == nil })
+	r.restart(shipper)
+	wantFence()
+
+	mount.Kill()
+	r.stop(r.all[1])
+	c.asAdmin(slices.Concat(r.with("rescue"), r.pool, []string{r.path("osd.0")})...)
+	point, _ = c.mount("mx", access...)
+	r.sameText(point, files)
+	r.sameText(point, accepted)
 }
 
 // failTakeOver runs a takeover whose last upload, that of the manifest, is refused.

@@ -113,7 +113,7 @@ func TestTooLarge(t *testing.T) {
 	want := fmt.Sprintf("POOL_REFUSED: the provider rejected 1 large body, which exists only on this disk; the first is inode %d in /example.org/%s:", st.Sys().(*syscall.Stat_t).Ino, secret)
 	harness.Eventually(t, "the refused body to be named", func() bool { return strings.Contains(h.printStatus(), want) })
 	harness.Eventually(t, "all else to be shipped", func() bool { s := h.status(); return s.Shipped.Bodies == 1 && len(h.bodies()) == 1 })
-	h.awaitHealth("a rebuild cannot restore 1 file")
+	h.awaitHealth("a restore would lack 1 file")
 	out, err := exec.Command(harness.Binary(t), "rebuild", "--dry-run", "--from", h.config, "--key-file", h.access[1]).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "/new/large") {
 		t.Errorf("the dry run does not name the refused file: %v\n%s", err, out)
@@ -191,7 +191,7 @@ func TestOldKey(t *testing.T) {
 	h.run(append([]string{"key", "rotate"}, keys...)...)
 	h.run(append(append([]string{"key", "rewrap"}, keys...), h.node.Mount)...)
 	forget := append(append([]string{"key", "forget"}, keys...), old, h.node.Mount)
-	if out, err := exec.Command(harness.Binary(t), forget...).CombinedOutput(); err == nil || !strings.Contains(string(out), "a rebuild may need it") {
+	if out, err := exec.Command(harness.Binary(t), forget...).CombinedOutput(); err == nil || !strings.Contains(string(out), "a restore may need it") {
 		t.Errorf("forget with the provider away: %v, %s", err, out)
 	}
 	p.set(0, none)

@@ -221,7 +221,7 @@ func TestRebuild(t *testing.T) {
 			}
 			b.node = b.start(data)
 			b.compare(b.tree(b.node.Mount), want)
-			if out, err := b.try("up", "--data", old.Data, "--s3", "off", "--key-file", b.keys, "--pool", "cloud="+b.config, old.Mount); err == nil || !strings.Contains(out, "rebuilt elsewhere") {
+			if out, err := b.try("up", "--data", old.Data, "--s3", "off", "--key-file", b.keys, "--pool", "cloud="+b.config, old.Mount); err == nil || !strings.Contains(out, "restored elsewhere") {
 				t.Errorf("the old host came back: %v\n%s", err, out)
 			}
 			b.mail("bob")

@@ -101,7 +101,7 @@ func (s *Store) checkShipped(ctx context.Context, pool string) error {
 	t, err := askProcess(ctx, s, adminapi.TierRules, adminapi.TierSettingsOf)
 	for _, p := range t.Pools {
 		if p.Name == pool && t.Shipped && !p.External {
-			return fault.Usage.Errorf("a rebuild can restore mail that has moved to pool %q only if log shipping runs with --ship-bodies on; check that and add --yes, or name an external pool", pool)
+			return fault.Usage.Errorf("mail that has moved to pool %q can be restored only if log shipping runs with --ship-bodies on; check that and add --yes, or name an external pool", pool)
 		}
 	}
 	return err

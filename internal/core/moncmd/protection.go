@@ -11,6 +11,7 @@ var (
 	BackupVerified  = declare[Lag](Spec{Name: "backup report verified", Access: AnyClient})
 	ShipReport      = declare[Lag](Spec{Name: "ship report", Access: AnyClient})
 	ShipForked      = declareBare(Spec{Name: "ship report forked", Access: AnyClient})
+	ShipReplaced    = declareBare(Spec{Name: "ship report replaced", Access: AnyClient})
 	UncoveredReport = declare[Uncovered](Spec{Name: "ship report uncovered", Access: AnyClient})
 )
 

@@ -16,6 +16,10 @@ var (
 	SiteUsers  = declare[SiteUserBatch](Spec{Name: "site users", Access: AdminQuery})
 )
 
+// SourceReplaced is the Site.Source of a cluster that ShipReplaced has made read-only.
+// If it has no standby, Site.Peer is its own FSID.
+const SourceReplaced = "replaced"
+
 // SiteChange replaces the parts of the map that concern another site. It fails with Stale
 // unless the map has the given epoch. The monitor sets Site.Since and Site.FirstSession.
 type SiteChange struct {

@@ -110,11 +110,7 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 		r.result.Changes = changesOf(s.about, s.found == nil)
 	}
 	if opt.leavesOriginalWritable(s) {
-		advice := "stop any surviving mail hosts"
-		if opt.Cluster == nil || !opt.Cluster.TakeOver {
-			advice += ", unless this is a drill"
-		}
-		opt.Log.Warn("the original store can still accept mail, which the restored one will lack; " + advice)
+		opt.Log.Warn("the original store can still accept mail, which the restored one will lack; stop any surviving mail hosts, unless this is a drill")
 	}
 	switch {
 	case opt.Merge != nil:
@@ -132,11 +128,11 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 }
 
 // leavesOriginalWritable reports whether the restore creates a second store that accepts mail.
-// A takeover stops a single-node store, but only the shipper of a cluster.
+// A cluster stops only if another cluster takes over, and its shipper is recent enough to tell the monitors.
 func (o Options) leavesOriginalWritable(s *source) bool {
 	stops := s.found != nil && s.about.Layout != nil && s.about.Layout.OSDs == 0
 	if o.Cluster != nil {
-		return !o.Cluster.TakeOver || !stops
+		return !o.Cluster.TakeOver || !stops && !s.about.Map.Allows(objstore.FeatureLosses)
 	}
 	return o.Dir != "" && o.MirrorOf == "" && !stops
 }

@@ -181,11 +181,11 @@ func (c *coverage) problem() error {
 	case g == (gap{}):
 		return objstore.PoolNotCovered.Errorf("it is not known yet whether log shipping covers every file: %w", err)
 	case err != nil:
-		return objstore.PoolNotCovered.Errorf("a rebuild cannot restore some files: %s; their number is unknown: %w", g, err)
+		return objstore.PoolNotCovered.Errorf("a restore would lack some files: %s; their number is unknown: %w", g, err)
 	case g.copying:
-		return objstore.PoolNotCovered.Errorf("a rebuild cannot restore up to %s yet: %s", plural.Count(files, "file", "files"), g)
+		return objstore.PoolNotCovered.Errorf("a restore would still lack up to %s: %s", plural.Count(files, "file", "files"), g)
 	}
-	return objstore.PoolNotCovered.Errorf("a rebuild cannot restore %s: %s", plural.Count(files, "file", "files"), g)
+	return objstore.PoolNotCovered.Errorf("a restore would lack %s: %s", plural.Count(files, "file", "files"), g)
 }
 
 // close ends a running count.

@@ -25,7 +25,7 @@ func (s *Shipping) stalled() error {
 	case err != nil && !brief:
 		return objstore.PoolBehind.Errorf("nothing was shipped to pool %s for %v, %s pending: %w", s.Pool.Name, time.Since(since).Round(time.Second), humanize.IBytes(s.pending()), err)
 	case !s.Shipper().Whole():
-		return objstore.PoolBehind.Errorf("the initial upload to pool %s is incomplete, so the store cannot be rebuilt from it yet", s.Pool.Name)
+		return objstore.PoolBehind.Errorf("the initial upload to pool %s is incomplete, so the store cannot be restored from it yet", s.Pool.Name)
 	}
 	return nil
 }
@@ -74,6 +74,6 @@ func (s *Shipping) Gather(sink metrics.Sink) {
 	_, failure := s.Shipper().Health()
 	sink.Gauge("pillarbox_ship_behind_bytes", "bytes of log and large bodies awaiting upload to the external pool", float64(r.Behind))
 	sink.Gauge("pillarbox_ship_kept_bodies", "large bodies awaiting upload to the external pool", float64(r.Bodies))
-	sink.Flag("pillarbox_ship_whole", "1 if the store can be rebuilt from the external pool", r.Whole)
+	sink.Flag("pillarbox_ship_whole", "1 if the store can be restored from the external pool", r.Whole)
 	sink.Flag("pillarbox_ship_failed", "1 while log shipping is stalled", failure != nil)
 }

@@ -254,7 +254,7 @@ func (s *Shipping) Fenced() <-chan struct{} {
 
 // FencedError explains why a fenced store stops.
 func (s *Shipping) FencedError() error {
-	return fault.Foreign.Errorf("this store was rebuilt elsewhere from pool %s: it must not be served here any more", s.Pool.Name)
+	return fault.Foreign.Errorf("this store was restored elsewhere from pool %s: it must not be served here any more", s.Pool.Name)
 }
 
 // Arm enforces Options.Remote from now on. It first waits until the provider has the whole store.

@@ -98,7 +98,7 @@ func Rejoin(ctx context.Context, opt RejoinOptions) (_ *rescue.Report, err error
 		case !reflect.DeepEqual(s.Map.Holds, holds):
 			return errors.New("a hold was changed meanwhile; run the command again")
 		}
-		if req.Site.Role, req.Site.Term = objstore.SiteStandby, now.Term; which.Diverged {
+		if req.Site.Role, req.Site.Term, req.Site.Source = objstore.SiteStandby, now.Term, ""; which.Diverged {
 			req.Site.Seeded, req.Site.Handover = false, objstore.HandoverForked
 		}
 		cm := s.Map

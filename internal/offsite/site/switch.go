@@ -83,11 +83,18 @@ type Promotion struct {
 	Repairs       []string  `json:"repairs,omitempty"`
 }
 
-// Promote makes a standby the primary, or cancels a demotion. It can be repeated after an interruption.
+// Promote makes a standby the primary, or cancels a demotion or the fence of a restore. It can be repeated after an interruption.
 func (c *Cluster) Promote(ctx context.Context, force bool, progress func(string)) (p Promotion, err error) {
 	s, err := c.awaitPromotable(ctx, force, progress)
 	if err != nil {
 		return p, err
+	}
+	if s.Map.Site.Source == moncmd.SourceReplaced {
+		return Promotion{Planned: true}, c.advance(ctx, s.Map.Site, func(site *objstore.Site) {
+			if site.Role, site.Source = objstore.SitePrimary, ""; site.Peer == s.Map.FSID {
+				site.Role, site.Peer = objstore.SiteAlone, ""
+			}
+		})
 	}
 	if site := s.Map.Site; site.Role == objstore.SiteDemoted {
 		return Promotion{Planned: true}, c.advance(ctx, site, func(s *objstore.Site) { s.Role = objstore.SitePrimary })
@@ -137,6 +144,10 @@ func (c *Cluster) awaitPromotable(ctx context.Context, force bool, progress func
 			return s, err
 		}
 		switch site := s.Map.Site; {
+		case site.Source == moncmd.SourceReplaced && !force:
+			return s, errors.New("a restored store has taken over the external pool, and may have newer mail; if that store is given up, stop this cluster's shippers and use --force")
+		case site.Source == moncmd.SourceReplaced:
+			return s, nil
 		case site.Role == objstore.SiteDemoted && !force && !inContact(s):
 			return s, errors.New(noContact + ", or make sure that the other site was not promoted and use --force")
 		case site.Role == objstore.SiteDemoted, site.Role == objstore.SitePromoting, site.Handover == objstore.HandoverReceived:

@@ -31,11 +31,12 @@ type ClientKind string
 
 // The kinds of client.
 const (
-	MountClient   ClientKind = "mount"
-	GatewayClient ClientKind = "gateway"
-	ShipperClient ClientKind = "ship"
-	LibraryClient ClientKind = "library"
-	UnknownClient ClientKind = "unknown" // of the first release
+	MountClient     ClientKind = "mount"
+	GatewayClient   ClientKind = "gateway"
+	ShipperClient   ClientKind = "ship"
+	CandidateClient ClientKind = "ship-candidate" // one of several shippers; the active one is also a ShipperClient
+	LibraryClient   ClientKind = "library"
+	UnknownClient   ClientKind = "unknown" // of the first release
 )
 
 // Program is how a client describes itself. The monitors cannot verify it.

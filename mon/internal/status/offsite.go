@@ -102,6 +102,10 @@ func CheckSite(st *Status, site objstore.Site, now time.Time) {
 	case site.Role == objstore.SiteRestoring:
 		readOnly("a restore is not complete; if 'pillarbox restore' has stopped, run it again")
 		return
+	case site.Source == moncmd.SourceReplaced:
+		st.Add(HealthCheck{"SITE_SUPERSEDED", HealthErr, "a restored store has taken over the external pool, and this cluster accepts no mail",
+			[]string{"this cluster may have mail that the restored store lacks; stop it, and give its disks to 'pillarbox rescue' there"}})
+		return
 	case site.Role == objstore.SiteSuperseded && site.Handover == objstore.HandoverForked:
 		st.Add(HealthCheck{"STANDBY_AHEAD", HealthErr, "the primary has lost changes that this site has, so replication has stopped",
 			[]string{"run 'pillarbox rejoin' to deliver this site's mail to the primary, or 'pillarbox promote --force' to continue here"}})
