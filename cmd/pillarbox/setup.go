@@ -42,7 +42,7 @@ func setupCommand() *cli.Command {
 			&cli.StringFlag{Name: "backup", Usage: "back up now and every night to `LOCATION`, an existing directory or a pool file; give it on one server"},
 			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
 			&cli.IntFlag{Name: "volume-depth", Value: node.DefaultVolumeDepth, Usage: "for a new cluster: accounts are the directories `N` levels below the mount point"},
-			&cli.BoolFlag{Name: "force", Usage: "for a trial, accept disks that share a file system or are in memory; with --replace, give up the dead one of a single server's two disks"},
+			&cli.BoolFlag{Name: "force", Usage: "for a trial, accept disks that share a file system or are in memory; with --replace, give up the dead one of a single server's two disks; with --restore, take the bucket from a running store"},
 		}, planFlags()...),
 		Action: func(c *cli.Context) error {
 			opt, err := parseSetup(c)

@@ -88,6 +88,7 @@ func TestWalkthroughBucket(t *testing.T) {
 	}
 	w.follow("1. Set up the server")
 	s1.refuses(newServer+withBucket+" --restore", "already has a store")
+	s1.refuses("pillarbox setup --backup "+poolFile, "write a second pool file")
 	s1.startMailServers()
 
 	join := "pillarbox setup --mount /mail --join " + w.token
@@ -104,7 +105,8 @@ func TestWalkthroughBucket(t *testing.T) {
 	mail.check(s1)
 	s1.expectLargeMailInBucket()
 
-	s2.upload(s1.path(poolFile), poolFile)
+	s2.copySecrets(s1)
+	mail.deliverDuring(mx, func() { s2.refuses(newServer+withBucket+" --restore", "the store is still running") })
 	s1.awaitShipped()
 	s1.init.Kill()
 	s2.refuses(newServer+withBucket, withBucket+" --restore'")
@@ -131,6 +133,9 @@ func TestSetupAddsBucket(t *testing.T) {
 	s3.change("pillarbox setup --disk /srv/disk0 --join " + s1.token())
 	s1.refuses("pillarbox retire --force s1", "this host runs pillarbox-ship")
 	s2.change(s1.change(newServer + withBucket))
+	s2.run("systemctl stop pillarbox-ship; while pillarbox client ls | grep 'ship-candidate *s2 .* connected'; do sleep 1; done")
+	s1.refuses("pillarbox retire --force s1", "this host runs pillarbox-ship")
+	s2.run("systemctl start pillarbox-ship; until pillarbox client ls | grep 'ship-candidate *s2 .* connected'; do sleep 1; done")
 	s1.run("timeout 600 pillarbox retire --force s1; ! systemctl is-active pillarbox-ship")
 	s2.startMailServers()
 	mail.deliverDuring(s2, func() {})

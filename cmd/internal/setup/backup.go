@@ -14,6 +14,7 @@ import (
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool/poolconf"
 	"pillarbox/objstore/seal"
 )
 
@@ -82,6 +83,9 @@ func (m *machine) checkBackupLocation(ctx context.Context, to string) error {
 	}
 	if _, _, err := shipping.OpenLocation(ctx, to); err != nil {
 		return err
+	}
+	if place, err := poolconf.Public("", to); err == nil && poolAt(m.cm, place) != nil {
+		return fault.Usage.Errorf("%s describes the location of the mail; leave it as it is, and write a second pool file with another bucket or prefix", to)
 	}
 	if info, err := os.Stat(to); err != nil || !info.IsDir() {
 		return err

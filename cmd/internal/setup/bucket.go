@@ -63,14 +63,14 @@ func (m *machine) findBucket(ctx context.Context) error {
 	if err := b.open(ctx, file, m.cm.FSID); err != nil {
 		return fmt.Errorf("cannot read the bucket of %s: %w", file, err)
 	}
-	switch i := slices.IndexFunc(m.cm.Pools, func(p objstore.Pool) bool { return p.Outside != nil && samePlace(place, p.Outside) }); {
+	switch known := poolAt(m.cm, place); {
 	case m.opt.Restore:
 		return nil
 	case b.marked && !b.ours:
 		return fault.Foreign.Errorf("the bucket of %s holds another store or its backups; for a new store, choose another prefix; if that store is lost, "+
 			"copy its key file to a new server, and run 'pillarbox setup --disk DIR --mount DIR --bucket %[1]s --restore'", file)
-	case b.ours && i >= 0:
-		if b.pool = m.cm.Pools[i].Name; receivesMail(m.cm, m.cm.Pools[i].ID) {
+	case b.ours && known != nil:
+		if b.pool = known.Name; receivesMail(m.cm, known.ID) {
 			return nil
 		}
 	case m.cm.HasOutside():
@@ -98,6 +98,16 @@ func (b *bucket) open(ctx context.Context, file, fsid string) (err error) {
 		b.marked, b.ours = true, string(owner) == fsid
 	case !errors.Is(err, objstore.NotFound):
 		return err
+	}
+	return nil
+}
+
+// poolAt returns the external pool in a place, or nil.
+func poolAt(cm *objstore.Map, place *objstore.Outside) *objstore.Pool {
+	for i, p := range cm.Pools {
+		if p.Outside != nil && samePlace(place, p.Outside) {
+			return &cm.Pools[i]
+		}
 	}
 	return nil
 }
@@ -151,7 +161,9 @@ func (m *machine) otherReaders(ctx context.Context) (names []string, _ error) {
 	}
 	clients, err := call(ctx, m.cluster, monop.ClientList, moncmd.None{})
 	for _, c := range clients {
-		if !c.Revoked && (c.Connected || c.Kind != mon.LibraryClient) && (c.Host != m.host.name && c.Host != "" || !m.host.holds(c.Name)) {
+		mayRead := !c.Revoked && (c.Connected || c.Kind != mon.LibraryClient)
+		local := cmp.Or(c.Host, m.host.name) == m.host.name && m.host.holds(c.Name)
+		if mayRead && !local {
 			names = append(names, cmp.Or(c.Host, c.Name))
 		}
 	}

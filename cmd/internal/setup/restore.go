@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path"
 	"sync"
 	"time"
 
 	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/offsite/site"
@@ -15,10 +17,18 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool"
+	"pillarbox/objstore/ship"
 )
 
 // restoreFile exists during a restore, which may be interrupted. It is empty, and its mtime is the start.
 const restoreFile = stateDir + "/setup-restore"
+
+// A store with a recentUpload is watched for further ones.
+const (
+	recentUpload = 30 * time.Minute
+	uploadWatch  = 15 * time.Second
+)
 
 // checkRestore allows a restore only into a cluster that was created for it, and nothing else there until it ends.
 func (m *machine) checkRestore(context.Context) error {
@@ -49,9 +59,49 @@ func (m *machine) findLostStore(ctx context.Context) error {
 	if m.bucket.ours && m.cm.Site.Role != objstore.SiteRestoring { // an earlier run has restored it
 		return nil
 	}
+	if !m.opt.Force && !exists(restoreFile) {
+		if err := checkSilent(ctx, m.opt.Bucket, found.Mark.Host); err != nil {
+			return err
+		}
+	}
 	m.lost = about.Map
 	m.warn(fmt.Sprintf("this takes the bucket for good from the store that %s has shipped; stop any surviving machines of that store", found.Mark.Host))
 	return nil
+}
+
+// checkSilent refuses a store that still ships its log. It cannot tell an idle store from a lost one.
+func checkSilent(ctx context.Context, poolFile, host string) error {
+	before, err := lastUpload(ctx, poolFile)
+	if err != nil || time.Since(before) > recentUpload {
+		return err
+	}
+	if err := wait.Sleep(ctx, uploadWatch); err != nil {
+		return err
+	}
+	after, err := lastUpload(ctx, poolFile)
+	if err == nil && after.After(before) {
+		return fmt.Errorf("the store is still running, because %q is shipping new mail to the bucket; stop it first, or add --force; for a drill, use 'pillarbox restore --dry-run'", host)
+	}
+	return err
+}
+
+// lastUpload returns the time of the newest shipped object, by the provider's clock.
+func lastUpload(ctx context.Context, poolFile string) (last time.Time, _ error) {
+	_, open, err := shipping.OpenLocation(ctx, poolFile)
+	if err != nil {
+		return last, err
+	}
+	meta, err := open(ctx, path.Clean(ship.Prefix))
+	if err != nil {
+		return last, err
+	}
+	err = pool.Each(ctx, meta, func(o pool.Object) error {
+		if o.Modified.After(last) {
+			last = o.Modified
+		}
+		return nil
+	})
+	return last, err
 }
 
 func (m *machine) addRestoreStart() {

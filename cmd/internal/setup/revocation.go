@@ -34,7 +34,7 @@ func (r *removal) readRecord(ctx context.Context) error {
 			r.foreign = append(r.foreign, h.Credentials...)
 		}
 	}
-	return r.findOtherShipper(ctx, hosts)
+	return r.findOtherShipper(ctx)
 }
 
 // credentials returns the valid names to revoke, with the one in use last. It warns of those that stay valid.
@@ -101,6 +101,9 @@ func (r *removal) checkDisconnected(ctx context.Context, cm *objstore.Map, names
 	}
 	clients, err := call(ctx, r.cluster, monop.ClientList, moncmd.None{})
 	for _, c := range clients {
+		if c.Kind == mon.CandidateClient { // it changes nothing
+			continue
+		}
 		if c.Connected && !c.Revoked && slices.Contains(names, c.Name) {
 			return fmt.Errorf("%s is still connected, and would lose its unsynced changes; stop the Pillarbox services on %s or, if it has just died, wait two minutes", c.Name, r.machine)
 		}

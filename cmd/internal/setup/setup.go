@@ -33,7 +33,7 @@ type Options struct {
 	Addr        string
 	VolumeDepth int    // 0 if not given
 	Replace     string // a host or an OSD
-	Force       bool   // accept disks that are unfit for production, and give up the dead one of two disks
+	Force       bool   // accept disks that are unfit for production, give up the dead one of two disks, and restore a running store
 }
 
 // machine plans the set-up of this host.

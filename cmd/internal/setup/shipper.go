@@ -11,6 +11,7 @@ import (
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/wait"
 	"pillarbox/internal/monop"
+	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -18,6 +19,8 @@ import (
 const (
 	takeOverAfter = "10min" // outlasts a reboot
 	packAfter     = "30d"   // as in a single-node store with a disk cache
+
+	usualLag = time.Minute // covers the interval of the shipper's reports
 )
 
 // chooseShipper fills in [ship]. Every server with the bucket runs a shipper, and one of them is active.
@@ -54,10 +57,10 @@ func (m *machine) startShipper(ctx context.Context) error {
 	return m.restartService(ctx, shipService)
 }
 
-// awaitFirstCopy takes long for an existing store.
+// awaitFirstCopy takes long for an existing store, or if the active shipper has died.
 func (m *machine) awaitFirstCopy(ctx context.Context) error {
 	unit := shipService.unit()
-	return m.awaitShipped(ctx, time.Time{}, func() (string, error) {
+	return m.awaitShipped(ctx, time.Now().Add(-usualLag), func() (string, error) {
 		if !active(ctx, unit) {
 			return "", fmt.Errorf("%s has stopped: %s", unit, lastLogLine(ctx, unit))
 		}
@@ -90,20 +93,15 @@ func (p *Plan) awaitShipped(ctx context.Context, since time.Time, describe func(
 	return context.Cause(ctx)
 }
 
-// findOtherShipper notes that log shipping survives the machine, if another running server has that job.
-// The monitors do not list a shipper that stands by as a client.
-func (r *removal) findOtherShipper(ctx context.Context, hosts []moncmd.HostInfo) error {
-	cm, err := r.cluster.readMap(ctx)
-	if err != nil {
-		return err
+// findOtherShipper notes that log shipping survives the machine, if another host's shipper can take over.
+func (r *removal) findOtherShipper(ctx context.Context) error {
+	clients, err := call(ctx, r.cluster, monop.ClientList, moncmd.None{})
+	if slices.ContainsFunc(clients, func(c mon.ClientInfo) bool {
+		return c.Kind == mon.CandidateClient && c.Connected && slices.Contains(r.foreign, c.Name)
+	}) {
+		r.takenOver = append(r.takenOver, shipService.kind())
 	}
-	for _, h := range hosts {
-		ships := slices.ContainsFunc(h.Jobs, func(j moncmd.Job) bool { return j.Credential == shipService.clientName(h.Name) })
-		if ships && h.Name != r.machine && slices.ContainsFunc(cm.OSDs, func(o objstore.OSDInfo) bool { return o.Up && o.Host == h.Name }) {
-			r.takenOver = append(r.takenOver, shipService.kind())
-		}
-	}
-	return nil
+	return err
 }
 
 // addShipperHandover leaves the unit enabled until another shipper works, so that a repeated command waits again.
