@@ -25,7 +25,7 @@ type FS struct {
 	clock  commitClock
 	budget budget
 	purger purger
-	upSem  chan struct{}
+	slots  uploadSlots
 	bufs   buffers
 	named  named
 	buffer *aheadBuffer
@@ -54,7 +54,6 @@ func New(store objstore.Store, o Options) (*FS, error) {
 		opt:   o,
 		log:   o.Log,
 		base:  context.WithoutCancel(o.Base),
-		upSem: make(chan struct{}, o.Uploads),
 	}
 	fs.shared.locks, _ = store.(Locker)
 	fs.shared.leases, _ = store.(Leaser)
@@ -182,12 +181,11 @@ func (fs *FS) putBlock(ctx context.Context, ino objstore.Ino, off uint64, data [
 
 // putChunk stores bytes of a file at off as a new chunk, a bounded number at a time.
 func (fs *FS) putChunk(ctx context.Context, ino objstore.Ino, off uint64, data []byte) (objstore.ChunkID, error) {
-	fs.upSem <- struct{}{}
-	defer func() { <-fs.upSem }()
 	id, err := fs.store.NewChunk(fs.mutable.mark(ctx, ino), ino, uint32(off/objstore.ChunkSize))
 	if err != nil {
 		return id, fmt.Errorf("name a chunk of inode %v: %w", ino, err)
 	}
+	defer fs.slots.take(id.Pool(), fs.opt.Uploads)()
 	if err := fs.store.PutChunk(ctx, id, data); err != nil {
 		return id, fmt.Errorf("store chunk %v: %w", id, err)
 	}

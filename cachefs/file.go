@@ -29,6 +29,7 @@ type file struct {
 	isNew   atomic.Bool   // open since its creation, and not exempt from quotas
 
 	recovered atomic.Bool // open since before a crash, so orphan may be wrongly false
+	incoming  atomic.Bool // a new message that has only its temporary name
 
 	// commitMu is held while the file's committed state changes, store calls
 	// included. The layouts are what the metadata holds, by layoutSpan.

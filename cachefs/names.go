@@ -135,6 +135,7 @@ func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Ha
 		return objstore.Attr{}, nil, err
 	}
 	h.f.isNew.Store(!quota.Exempt(c))
+	h.f.incoming.Store(incomingName.MatchString(c.Name))
 	if c.Name == "" {
 		fs.table.setOrphan(r.Attr.Ino, true)
 	}
@@ -166,6 +167,7 @@ func (fs *FS) Link(ctx context.Context, c objstore.Link) (objstore.Attr, error) 
 		return objstore.Attr{}, err
 	}
 	fs.named.set(c.Ino, true)
+	f.incoming.Store(false)
 	fs.table.setOrphan(c.Ino, false)
 	fs.orphaned(r.Orphan, objstore.ModeRegular)
 	f.overlay(&r.Attr)
@@ -233,6 +235,9 @@ func (fs *FS) Rename(ctx context.Context, c objstore.Rename) error {
 	if err == nil && !r.Attr.IsDir() {
 		fs.named.set(r.Attr.Ino, true)
 		fs.mutable.note(c.NewName, r.Attr.Ino)
+		if f := fs.table.get(r.Attr.Ino); f != nil {
+			f.incoming.Store(false)
+		}
 	}
 	if r.Orphan == 0 {
 		return err

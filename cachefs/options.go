@@ -30,7 +30,7 @@ type Options struct {
 	DirtyMax     int64                       // bytes of buffered writes over all files; 64 MiB
 	DirtyPerFile int64                       // the same of one file; 16 MiB
 	BodyMax      int64                       // bytes of small bodies that are kept while their files are open, over all files; 32 MiB
-	Uploads      int                         // chunks on their way to the data pool at a time; 8
+	Uploads      int                         // chunks on their way to each data pool at a time; 8
 	DirSync      bool                        // every change waits until it is Committed
 	Bodies       Bodies                      // what was read and written, kept on this host; nil: none
 	Ahead        int64                       // bytes of messages that are brought to Bodies, or else into memory, before they are read, ahead of each reader; 0: none

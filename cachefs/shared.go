@@ -138,7 +138,7 @@ func (fs *FS) order(ctx context.Context, c objstore.Change) error {
 	files := slices.Collect(maps.Keys(fs.shared.dirty[c.Volume()]))
 	fs.shared.mu.Unlock()
 	for _, f := range files {
-		if f.isOrphan() || !mayName(c, f.ino) && f.inSync() {
+		if f.isOrphan() || !mayName(c, f.ino) && f.inSync() || fs.canOvertake(ctx, c, f) {
 			continue
 		}
 		if err := f.flush(ctx, fs.promise()); err != nil {

@@ -90,7 +90,7 @@ func (fs *FS) release(f *file) {
 			break
 		}
 		s.mu.Unlock()
-		if err := f.flush(fs.base, fs.promise()); err != nil {
+		if err := f.flush(fs.base, fs.promise()); err != nil && !f.isOrphan() {
 			if errors.Is(err, objstore.NoSpace) {
 				err = errors.Join(err, f.commitUploaded(fs.base))
 			}
