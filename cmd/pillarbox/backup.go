@@ -139,7 +139,7 @@ func runBackup(c *cli.Context) error {
 		return err
 	}
 	if r.Unreadable > 0 {
-		err = errors.Join(failure(exitDamaged, "the backup lacks %s damaged in the store; find the files with 'pillarbox health detail' or 'pillarbox verify'", plural.Count(r.Unreadable, "chunk that is", "chunks that are")), err)
+		err = errors.Join(failure(exitDamaged, "the backup lacks %s damaged or unreachable in the store; find the files with 'pillarbox health detail' or 'pillarbox verify'", plural.Count(r.Unreadable, "chunk that is", "chunks that are")), err)
 	}
 	text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))
 	text += verificationText(r.Verification)

@@ -61,7 +61,7 @@ func (w *backupWriter) advance(ctx context.Context, lacking []objstore.ChunkID, 
 		}
 		if len(failed) == 0 {
 			for id, cause := range damaged {
-				w.opt.Log.Error("a damaged chunk is missing from the backup", "chunk", id.String(), "err", cause)
+				w.opt.Log.Error("an unreadable chunk is missing from the backup", "chunk", id.String(), "err", cause)
 			}
 			w.backup.Unreadable = len(damaged)
 			return nil

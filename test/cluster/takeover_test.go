@@ -137,6 +137,28 @@ func TestTakeOverFencesCluster(t *testing.T) {
 	r.sameText(point, accepted)
 }
 
+// TestUpgradeTakeOver restores an earlier state of a store of release 0.4 with two external pools.
+func TestUpgradeTakeOver(t *testing.T) {
+	r := newRestoreTest(clusterOfRelease(t, fourthRelease))
+	second := "offsite=" + r.path("offsite.json")
+	files, node := r.nodeInBucket("--retention", "1d")
+	r.stop(node)
+	_, node = r.up("node", slices.Concat(r.pool, []string{"--durability", "remote", "--pool", second})...) // it becomes the default
+	r.write(r.point, map[string]string{sealedAccount + "/4": oldText(4, 100_000)}, files)
+	time.Sleep(2 * time.Millisecond) // timestamps are rounded up
+	before := time.Now().Format(time.RFC3339Nano)
+	r.must(os.Truncate(r.point+"/"+sealedAccount+"/1", 0))
+	r.stop(node)
+
+	c := smallCluster(t, 1)
+	restore := r.with("restore", "--take-over", "--from", r.path("cloud.json"), "--at", before)
+	c.wantRefusal("--pool offsite=", restore...)
+	c.asAdmin(append(restore, "--pool", second)...)
+	point, _ := c.mount("mx", "key-file="+r.path("keys"), "pool=cloud="+r.path("cloud.json"), "pool="+second)
+	r.sameText(point, files)
+	r.refused(7, "elsewhere", slices.Concat([]string{"up", "--data", r.path("node"), "--s3", "off", "--pool", second, r.point}, r.pool)...)
+}
+
 // failTakeOver runs a takeover whose last upload, that of the manifest, is refused.
 func (r *restoreTest) failTakeOver(c *cluster) {
 	c.wantRefusal("/manifest", r.with("restore", "--take-over", "--from", r.poolWithoutManifests())...)
@@ -144,6 +166,12 @@ func (r *restoreTest) failTakeOver(c *cluster) {
 
 // poolWithoutManifests returns a pool file for the bucket behind a proxy that refuses to store manifests.
 func (r *restoreTest) poolWithoutManifests() string {
+	return r.failingPool(http.StatusForbidden, func(req *http.Request) bool {
+		return req.Method == http.MethodPut && strings.HasSuffix(req.URL.Path, "/manifest")
+	})
+}
+
+func (r *restoreTest) failingPool(status int, fails func(*http.Request) bool) string {
 	text, err := os.ReadFile(r.path("cloud.json"))
 	r.must(err)
 	var settings struct{ Endpoint string }
@@ -151,8 +179,8 @@ func (r *restoreTest) poolWithoutManifests() string {
 	endpoint, err := url.Parse(settings.Endpoint)
 	r.must(err)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if req.Method == http.MethodPut && strings.HasSuffix(req.URL.Path, "/manifest") {
-			w.WriteHeader(http.StatusForbidden)
+		if fails(req) {
+			w.WriteHeader(status)
 			return
 		}
 		httputil.NewSingleHostReverseProxy(endpoint).ServeHTTP(w, req)

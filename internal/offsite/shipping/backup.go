@@ -32,6 +32,8 @@ type BackupStore struct {
 	// Walk reads a cluster without a copy; see ship.ClusterSource. It replaces OSD and Update.
 	Walk   func(context.Context, ship.VolumeSink) error
 	Groups ship.GroupTracker
+
+	outages *outages // set by Backup
 }
 
 // journalFile is the name of ship.ClusterSource.Journal in BackupStore.Dir.
@@ -74,17 +76,18 @@ func (s *backupSource) Position() (uint64, time.Time) {
 }
 
 func (s *backupSource) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error {
-	err := s.store.Client.ReadChunk(ctx, id, off, p)
-	if external := s.store.Client.Map().OutsideOf(id); err != nil && external != nil && !objstore.Gone(err) && !errors.Is(err, objstore.Corrupt) {
-		return fmt.Errorf("cannot read external pool %q; check the provider and --pool %[1]s=FILE: %w", external.Name, err)
+	read := func() error { return s.store.Client.ReadChunk(ctx, id, off, p) }
+	if external := s.store.Client.Map().OutsideOf(id); external != nil && s.store.outages != nil {
+		return s.store.outages.read(ctx, external.Name, read)
 	}
-	return err
+	return read()
 }
 
 // Backup writes a backup, and then prunes if the request has a retention. If only a later
 // step fails or a placement group was skipped, it returns both the report and the error.
 func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, progress func(done, total int64)) (*adminapi.BackupReport, error) {
 	began := time.Now()
+	store.outages = &outages{byPool: map[string]outage{}}
 	keys, err := seal.ReadKeys(req.KeyFile)
 	if err != nil {
 		return nil, err
@@ -129,6 +132,9 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		key := keys.Newest().String()
 		store.announce(ctx, report, began, key, verifier.verification)
 		err = store.prune(ctx, book, backups, req, report, key)
+	}
+	if cause := store.outages.causes(); cause != nil && b.Unreadable > 0 {
+		err = errors.Join(fault.Damaged.Errorf("%w; all other mail is backed up", cause), err)
 	}
 	var lockErr error
 	report.Locks, lockErr = keeper.maintain(ctx, &locks)

@@ -60,7 +60,7 @@ func CheckBackups(st *Status, b *BackupStatus, now time.Time) {
 		st.Add(HealthCheck{"BACKUP_UNVERIFIED", HealthWarn, "parts of the backup have not been verified for a long time", []string{"the last full verification began at " + b.Last.Verified.Format(time.RFC3339)}})
 	}
 	if b.Last != nil && b.Last.Unreadable > 0 {
-		detail := fmt.Sprintf("the backup of %s lacks %s damaged in the store", b.Last.Time.Format(time.RFC3339), plural.Count(b.Last.Unreadable, "chunk that was", "chunks that were"))
+		detail := fmt.Sprintf("the backup of %s lacks %s damaged or unreachable in the store", b.Last.Time.Format(time.RFC3339), plural.Count(b.Last.Unreadable, "chunk that was", "chunks that were"))
 		st.Add(HealthCheck{"BACKUP_INCOMPLETE", HealthWarn, "the last backup lacks some mail", []string{detail}})
 	}
 }
