@@ -17,6 +17,9 @@ import (
 
 const keyCoverage = db.PrefixRecord + "coverage"
 
+// maxCoverageAge is how long a coverageRecord counts.
+const maxCoverageAge = 10 * time.Minute
+
 // coverageRecord is the shipper's latest count of the files that it leaves out.
 type coverageRecord struct {
 	Files *int64    `json:"files"` // nil while the shipper does not know
@@ -40,7 +43,7 @@ func (m *Monitor) noteCoverage(ctx context.Context, st *Status, cm *objstore.Map
 		return nil
 	}
 	record, err := db.ReadRecord[coverageRecord](ctx, database{m}, keyCoverage, clientv3.WithSerializable())
-	if record != nil && m.now().Sub(record.Time).Abs() < maxShippingLag {
+	if record != nil && m.now().Sub(record.Time).Abs() < maxCoverageAge {
 		st.Uncovered = record.Files
 	}
 	const advice = "run 'pillarbox health detail --data DIR' on the shipping host"

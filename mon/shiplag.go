@@ -17,8 +17,8 @@ import (
 
 const keyShipped = db.PrefixRecord + "shipped"
 
-// maxShippingLag is the lag beyond which a cluster's health warns.
-const maxShippingLag = 10 * time.Minute
+// maxShippingLag is the lag beyond which a cluster's health warns. A shipper reports every 15 seconds.
+const maxShippingLag = time.Minute
 
 // shipperGrace is how long health accepts the absence of a shipper, so that it can restart.
 const shipperGrace = 30 * time.Second
@@ -60,7 +60,7 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 		return nil
 	}
 	if lag := time.Duration(*s.LagSeconds) * time.Second; lag > maxShippingLag {
-		detail := fmt.Sprintf("the changes of the last %v are not known to be shipped; run 'pillarbox health detail --data DIR' on the shipping host", lag)
+		detail := fmt.Sprintf("the changes of the last %v are not known to be shipped; check the provider, and run 'pillarbox health detail --data DIR' on the shipping host", lag)
 		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "log shipping is behind", Detail: []string{detail}})
 	}
 	return nil
