@@ -139,6 +139,10 @@ func TestSetupAddsBucket(t *testing.T) {
 	s1.run("timeout 600 pillarbox retire --force s1; ! systemctl is-active pillarbox-ship")
 	s2.startMailServers()
 	mail.deliverDuring(s2, func() {})
+	const backups = "sed s/mx/backups/ " + poolFile + " | install -m 0600 /dev/stdin /etc/pillarbox/backups.json; pillarbox setup --backup /etc/pillarbox/backups.json"
+	const dbox = "/mail/example.org/dbox"
+	s2.run("mkdir -p " + dbox + "/mdbox/storage " + dbox + "/mdbox/mailboxes/INBOX/dbox-Mails; cd " + dbox + "/mdbox; touch storage/m.1 mailboxes/INBOX/dbox-Mails/dovecot.index.log; sync .")
+	s2.run(backups)
 	s2.awaitShipped()
 	s2.init.Kill()
 	s3.init.Kill()
@@ -146,7 +150,10 @@ func TestSetupAddsBucket(t *testing.T) {
 	const restore = newServer + withBucket + " --restore"
 	s4.interrupt(restore, "start a monitor", "fencing the old store", "skip the UIDs")
 	s4.refuses(newServer+withBucket, "a restore on this host is unfinished")
-	s4.change(restore)
+	s4.run("out=$(! " + restore + ` 2>&1); grep 'start Dovecot and repeat' <<<"$out"`)
+	s4.run(`out=$(! pillarbox doctor); grep 'restore on this host is unfinished' <<<"$out"`)
+	s4.run("rm -r " + dbox + "; " + restore)
+	s4.run(backups + " --adopt; systemctl is-enabled pillarbox-backup.timer; pillarbox health")
 	s4.startMailServers()
 	mail.deliverDuring(s4, func() {})
 	s4.expectLargeMailInBucket()

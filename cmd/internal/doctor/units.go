@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/cmd/internal/setup"
 	"pillarbox/internal/program"
 )
 
@@ -35,6 +36,9 @@ func (u unit) waitsFor(other string) bool {
 func (h *Host) checkServices(_ context.Context, r *Result) {
 	if len(h.services) == 0 {
 		r.advise("Run 'pillarbox setup'.", "No Pillarbox service or mount is set up on this host.")
+	}
+	if _, err := os.Stat(setup.RestoreFile); err == nil {
+		r.advise("Once Dovecot runs, repeat the command 'pillarbox setup ... --restore'.", "The restore on this host is unfinished.")
 	}
 	for _, s := range h.services {
 		if s.Table == "backup" || r.failed(s.unitErr) {

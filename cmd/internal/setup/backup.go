@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"time"
 
 	"pillarbox/internal/core/moncmd"
@@ -120,6 +121,11 @@ func (m *machine) addBackup() {
 		if err := m.enroll(ctx, backupService); err != nil {
 			return err
 		}
+		if m.opt.Adopt {
+			if err := adoptBackups(ctx); err != nil {
+				return err
+			}
+		}
 		return m.await(ctx, backupService.unit(), "start")
 	})
 	m.add("turn on nightly backups, and the warning when they stop", func(ctx context.Context) error {
@@ -133,4 +139,18 @@ func (m *machine) addBackup() {
 		m.warnOfKey(m.host.settings.Get("backup", "key-file"))
 		return m.start(ctx, backupTimer)
 	})
+}
+
+// adoptBackups writes one backup with a flag that must not remain in the settings. It shows the backup's progress.
+func adoptBackups(ctx context.Context) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	backup := exec.CommandContext(ctx, self, "backup", "--settings", settingsFile, "--adopt")
+	backup.Stderr = os.Stderr
+	if err := backup.Run(); err != nil {
+		return fmt.Errorf("pillarbox backup --adopt: %w", err)
+	}
+	return nil
 }

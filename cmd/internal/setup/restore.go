@@ -21,8 +21,8 @@ import (
 	"pillarbox/objstore/ship"
 )
 
-// restoreFile exists during a restore, which may be interrupted. It is empty, and its mtime is the start.
-const restoreFile = stateDir + "/setup-restore"
+// RestoreFile exists during a restore, which may be interrupted. It is empty, and its mtime is the start.
+const RestoreFile = stateDir + "/setup-restore"
 
 // A store with a recentUpload is watched for further ones.
 const (
@@ -32,7 +32,7 @@ const (
 
 // checkRestore allows a restore only into a cluster that was created for it, and nothing else there until it ends.
 func (m *machine) checkRestore(context.Context) error {
-	switch opt, begun := m.opt, exists(restoreFile); {
+	switch opt, begun := m.opt, exists(RestoreFile); {
 	case !opt.Restore && begun:
 		return fault.Usage.Errorf("a restore on this host is unfinished; repeat its command with --restore, or see \"Start over\" in the manual")
 	case !opt.Restore:
@@ -59,26 +59,33 @@ func (m *machine) findLostStore(ctx context.Context) error {
 	if m.bucket.ours && m.cm.Site.Role != objstore.SiteRestoring { // an earlier run has restored it
 		return nil
 	}
-	if !m.opt.Force && !exists(restoreFile) {
-		if err := checkSilent(ctx, m.opt.Bucket, found.Mark.Host); err != nil {
+	if !exists(RestoreFile) { // or the last upload may be this restore's own
+		if err := m.checkSilent(ctx, found.Mark.Host); err != nil {
 			return err
 		}
 	}
 	m.lost = about.Map
 	m.warn(fmt.Sprintf("this takes the bucket for good from the store that %s has shipped; stop any surviving machines of that store", found.Mark.Host))
+	if about.BackedUp && m.opt.Backup == "" {
+		m.warn("the store had backups; to continue them, run 'pillarbox setup --backup LOCATION --adopt' afterwards")
+	}
 	return nil
 }
 
 // checkSilent refuses a store that still ships its log. It cannot tell an idle store from a lost one.
-func checkSilent(ctx context.Context, poolFile, host string) error {
-	before, err := lastUpload(ctx, poolFile)
-	if err != nil || time.Since(before) > recentUpload {
+func (m *machine) checkSilent(ctx context.Context, host string) error {
+	before, err := lastUpload(ctx, m.opt.Bucket)
+	if err != nil {
 		return err
+	}
+	m.env.Progress("the store was last shipped at " + before.UTC().Format(time.RFC3339) + "; the restore will lack any later mail")
+	if m.opt.Force || time.Since(before) > recentUpload {
+		return nil
 	}
 	if err := wait.Sleep(ctx, uploadWatch); err != nil {
 		return err
 	}
-	after, err := lastUpload(ctx, poolFile)
+	after, err := lastUpload(ctx, m.opt.Bucket)
 	if err == nil && after.After(before) {
 		return fmt.Errorf("the store is still running, because %q is shipping new mail to the bucket; stop it first, or add --force; for a drill, use 'pillarbox restore --dry-run'", host)
 	}
@@ -105,14 +112,14 @@ func lastUpload(ctx context.Context, poolFile string) (last time.Time, _ error) 
 }
 
 func (m *machine) addRestoreStart() {
-	if !m.opt.Restore || exists(restoreFile) {
+	if !m.opt.Restore || exists(RestoreFile) {
 		return
 	}
 	m.add("record the start of the restore", func(context.Context) error {
 		if err := os.MkdirAll(stateDir, 0o755); err != nil {
 			return err
 		}
-		return durable.Replace(restoreFile, nil)
+		return durable.Replace(RestoreFile, nil)
 	})
 }
 
@@ -148,17 +155,26 @@ func (m *machine) restoreStore(ctx context.Context) error {
 
 // skipUIDs continues past single accounts, because dbox and mbox need Dovecot, which may not be installed yet.
 func (m *machine) skipUIDs(ctx context.Context) error {
-	start, err := os.Stat(restoreFile)
+	start, err := os.Stat(RestoreFile)
 	if err != nil {
 		return err
 	}
 	show := m.throttledProgress()
 	r, err := uidskip.Run(ctx, uidskip.Options{Path: m.opt.Mount, Since: start.ModTime(), Progress: func(n int) { show(plural.Count(n, "account", "accounts")) }})
 	if m.UnskippedAccounts = r.Failed; r.Failed > 0 {
-		m.warn(fmt.Sprintf("%s may reuse the UIDs of lost mail (%s); once Dovecot runs, run 'pillarbox skip-uids --since %s %s'",
-			plural.Count(r.Failed, "account", "accounts"), r.Failures[0], start.ModTime().UTC().Format(time.RFC3339), m.opt.Mount))
+		m.warn(fmt.Sprintf("%s may reuse the UIDs of lost mail; the first cause is: %s", plural.Count(r.Failed, "account", "accounts"), r.Failures[0]))
 	}
 	return err
+}
+
+// endRestore leaves the restore unfinished while accounts need skipUIDs, so that doctor reminds the admin.
+func (m *machine) endRestore(context.Context) error {
+	givenUp := m.opt.Force && m.lost == nil // in the first run, the flag has other purposes
+	if m.UnskippedAccounts > 0 && !givenUp {
+		return nil
+	}
+	m.UnskippedAccounts = 0
+	return os.Remove(RestoreFile)
 }
 
 // throttledProgress shows at most one line in five seconds.

@@ -33,6 +33,7 @@ type Options struct {
 	Addr        string
 	VolumeDepth int    // 0 if not given
 	Replace     string // a host or an OSD
+	Adopt       bool   // Backup has the backups of the store that this one was restored from
 	Force       bool   // accept disks that are unfit for production, give up the dead one of two disks, and restore a running store
 }
 
@@ -147,7 +148,7 @@ func (m *machine) checkMembership() error {
 			return err
 		}
 		if ca, err := pki.Fingerprint(creds.CA); err != nil || ca != m.opt.Token.Fingerprint {
-			return fault.Foreign.Errorf("%s belongs to another cluster than the token; to leave that cluster, see \"Start over\" in the manual", dir)
+			return fault.Foreign.Errorf("%s belongs to another cluster than the token; to leave that cluster, see \"Start over\" in the manual or, after a restore, \"Reconnect the mail host\"", dir)
 		}
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 
 	"pillarbox/cmd/internal/serviceuser"
@@ -86,7 +85,7 @@ func (m *machine) addSteps(ctx context.Context) {
 	m.addBackup()
 	m.addHealth()
 	if m.opt.Restore {
-		m.add("record the end of the restore", func(context.Context) error { return os.Remove(restoreFile) })
+		m.add("record the end of the restore", m.endRestore)
 	}
 	onlyJobs := (m.opt.Backup != "" || m.opt.Bucket != "") && len(m.opt.Disks) == 0
 	if m.founding || m.opt.Token != nil || len(m.newDisks()) == 0 && m.opt.Replace == "" && !onlyJobs {
