@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -85,6 +86,8 @@ func (c Conf) Save(dir string) (err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
+	saving.Lock()
+	defer saving.Unlock()
 	return durable.Replace(filepath.Join(dir, ConfFile), append(b, '\n'))
 }
 
@@ -110,3 +113,6 @@ func checkWritable(dir string) error {
 	}
 	return nil
 }
+
+// saving orders the connections of one process, which would share a temporary file.
+var saving sync.Mutex
