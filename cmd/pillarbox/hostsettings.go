@@ -54,7 +54,7 @@ func (h hostSettings) mountPoint() string { return h.value(mountTable, mountpoin
 func (h hostSettings) store() admin.Host {
 	return admin.Host{
 		Point: h.mountPoint(), Data: h.value(mountTable, "data"), Conf: h.value(mountTable, "conf"),
-		HasOSDs: len(h.file.Instances("osd")) > 0,
+		HasOSDs: len(h.file.Instances("osd")) > 0, HasPools: h.value(mountTable, "pool") != "",
 	}
 }
 

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/health"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/mon"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
@@ -17,10 +19,36 @@ import (
 // Overview is Status. For a cluster that was named by a mount, it adds the problems of that mount.
 func (s *Store) Overview(ctx context.Context) (*mon.Status, error) {
 	st, err := s.Status(ctx)
-	if err == nil && s.cluster != nil && s.process != nil {
+	switch {
+	case err != nil || s.cluster == nil:
+	case s.process != nil:
 		s.addMountChecks(ctx, st)
+	case s.sel.Host != nil:
+		s.addPoolChecks(ctx, st)
 	}
 	return st, err
+}
+
+// addPoolChecks adds the problems of external pools that this host's mount has met. No monitor knows them.
+func (s *Store) addPoolChecks(ctx context.Context, st *mon.Status) {
+	host, err := s.sel.Host()
+	if err != nil || host.Conf == "" || !host.HasPools { // a cluster's health needs no settings
+		return
+	}
+	dir, err := mountpoint.DirOf(host.Point)
+	if err != nil { // it is not mounted
+		return
+	}
+	own, err := adminapi.Health.Call(ctx, adminapi.In(dir), adminapi.None{})
+	if err != nil {
+		health.Raise(st, fmt.Errorf("the state of the external pools is unknown: %w", err))
+		return
+	}
+	for _, check := range own.Checks {
+		if strings.HasPrefix(check.Code, "POOL_") {
+			st.Add(check)
+		}
+	}
 }
 
 // Health is Overview. If the monitors keep their status from the mount's credentials, it

@@ -20,6 +20,7 @@ const RunOnServer = "add --conf DIR with an admin's credentials, or run the comm
 type Host struct {
 	Point, Data, Conf string // of the mount
 	HasOSDs           bool
+	HasPools          bool // the mount uses external pools
 }
 
 // SingleNode reports whether the host has a single-node store. Data alone does not show
