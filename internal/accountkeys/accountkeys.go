@@ -113,7 +113,7 @@ func (a Accounts) checkUnused(ctx context.Context, id, point string) error {
 			plural.Count(n, "account", "accounts"), point, plural.Word(n, "needs", "need"), id)
 	}
 	if err := a.AwaitRewrap(ctx, point); err != nil {
-		return fmt.Errorf("cannot remove master key %s because a rebuild may need it: %w", id, err)
+		return fmt.Errorf("cannot remove master key %s because a restore may need it: %w", id, err)
 	}
 	return nil
 }

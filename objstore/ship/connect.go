@@ -53,7 +53,7 @@ func (s *Shipper) claim(ctx context.Context) error {
 	case !errors.Is(err, objstore.NotFound):
 		return err
 	case st.Claimed:
-		return fmt.Errorf("the log shipping owner marker %s is missing: %w", ownerName(st.Epoch), objstore.Corrupt)
+		return markLost(st.Epoch)
 	default:
 		key := make([]byte, 32)
 		rand.Read(key)
@@ -66,7 +66,7 @@ func (s *Shipper) claim(ctx context.Context) error {
 		return err
 	}
 	if m.ID != st.ID && !st.Claimed {
-		return fmt.Errorf("the pool holds data that store %s shipped from host %s since %s: rebuild from that, or give this store another prefix: %w",
+		return fmt.Errorf("the pool holds data that store %s shipped from host %s since %s: restore from that, or give this store another prefix: %w",
 			m.FSID, m.Host, m.Created.Format(time.RFC3339), objstore.Exist)
 	}
 	if m.ID != st.ID {
@@ -81,6 +81,21 @@ func (s *Shipper) claim(ctx context.Context) error {
 		return st.Save()
 	}
 	return nil
+}
+
+var errMarkLost = fmt.Errorf("nothing can be restored from this pool; undelete its objects at the provider, or ship to a new pool: %w", objstore.Corrupt)
+
+func markLost(epoch uint32) error {
+	return fmt.Errorf("the log shipping owner marker %s is missing: %w", ownerName(epoch), errMarkLost)
+}
+
+// checkMark notices an emptied bucket, in which uploads still succeed.
+func (s *Shipper) checkMark(ctx context.Context) error {
+	_, err := getMark(ctx, s.opt.Store, s.opt.State.Epoch)
+	if errors.Is(err, objstore.NotFound) {
+		return markLost(s.opt.State.Epoch)
+	}
+	return err
 }
 
 // tryCreate finds out whether the store refuses to create what is there: not all that take such a

@@ -74,7 +74,7 @@ func Find(ctx context.Context, store pool.Store, keys *seal.MasterKeys) (*Found,
 	if newest > 0 {
 		return nil, fmt.Errorf("the pool has %s, but no manifest: the first upload did not finish, or the provider is stale or lost the object: %w", ownerName(newest), objstore.NotFound)
 	}
-	return nil, fmt.Errorf("this pool holds no shipped data to rebuild from; check the pool configuration: %w", ErrEmpty)
+	return nil, fmt.Errorf("this pool holds no shipped data to restore from; check the pool configuration: %w", ErrEmpty)
 }
 
 // Read calls fn for everything that makes the state, in order, and progress with

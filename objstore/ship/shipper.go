@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -425,7 +426,7 @@ func (s *Shipper) loop(ctx context.Context) {
 		if err == nil && !last {
 			s.maintainAudit(upkeep)
 		}
-		if errors.Is(err, errCopied) { // which connecting finds, too, as long as it is so
+		if errors.Is(err, errCopied) || errors.Is(err, errMarkLost) { // which connecting finds, too, as long as it is so
 			connected = false
 			s.lose()
 			s.connects(false)
@@ -486,7 +487,7 @@ func (s *Shipper) once(ctx context.Context, last bool) error {
 	}
 	s.checked = time.Now()
 	if n := s.Stats().Objects; n != s.counted { // an idle store costs no requests
-		if err := s.alone(ctx); err != nil {
+		if err := cmp.Or(s.alone(ctx), s.checkMark(ctx)); err != nil {
 			return err
 		}
 		s.counted = n

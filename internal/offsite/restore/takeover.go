@@ -83,10 +83,10 @@ func (r *driver) findFenced(ctx context.Context, claimed *source, store pool.Sto
 		s, err = r.findShipped(ctx, store)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the old host is fenced, but the rebuild must be repeated: %w", err)
+		return nil, fmt.Errorf("the old host is fenced, but the restore must be repeated: %w", err)
 	}
 	if s.found.Mark.Epoch != claimed.found.Mark.Epoch {
-		return nil, fmt.Errorf("another rebuild of this store has just finished: %w", objstore.Fenced)
+		return nil, fmt.Errorf("another restore of this store has just finished: %w", objstore.Fenced)
 	}
 	s.found.Taken = true
 	return s, nil
