@@ -20,7 +20,7 @@ const (
 // reportBackupResult records how a backup job has ended.
 func reportBackupResult(m *Monitor, ctx context.Context, req moncmd.JobResult) (none moncmd.None, _ error) {
 	err := editBackupFailures(ctx, m, func(list status.BackupFailures) status.BackupFailures { return list.With(req, m.now().UTC()) })
-	if err != nil {
+	if err != nil || req.Location == "" { // without a location, the host has no job
 		return none, err
 	}
 	return none, recordRun(ctx, m, moncmd.BackupJob, req.Location)

@@ -41,14 +41,16 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 	if !slices.Contains(st.Flags, objstore.FlagShipped) {
 		return nil
 	}
-	if why := m.shipperAbsence(ctx); why != "" {
+	why, revoked := m.shipperAbsence(ctx)
+	if why != "" {
 		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "log shipping is not running", Detail: []string{why}})
 	}
 	s, err := db.ReadRecord[ShippingStatus](ctx, database{m}, keyShipped, clientv3.WithSerializable())
 	if s == nil {
-		st.Shipping = &ShippingStatus{}
+		st.Shipping = &ShippingStatus{ShipperRevoked: revoked}
 		return errors.Join(err, noteSilentShipper(ctx, m, st))
 	}
+	s.ShipperRevoked = revoked
 	if s.Forked {
 		st.Shipping = s
 		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthErr, Summary: "log shipping has stopped, because the cluster has lost shipped changes",
@@ -68,16 +70,19 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 
 // shipperAbsence describes the lack of a shipper, or returns "". The OSDs also report that
 // no shipper polls them, but they take the polls of a running backup for a shipper's.
-func (m *Monitor) shipperAbsence(ctx context.Context) string {
+func (m *Monitor) shipperAbsence(ctx context.Context) (why string, revoked bool) {
 	clients, _, err := m.access.ReadClients(ctx, clientv3.WithSerializable())
 	if err != nil {
-		return "cannot tell whether 'pillarbox ship' is running: " + err.Error()
+		return "cannot tell whether 'pillarbox ship' is running: " + err.Error(), false
 	}
 	var last *ClientInfo
+	advice := "check that 'pillarbox ship' is running"
 	for _, c := range clients {
-		switch {
-		case c.Connected && (c.Kind == ShipperClient || c.Kind == UnknownClient): // the first release does not tell its kind
-			return ""
+		switch running := c.Connected && !c.Revoked; {
+		case running && (c.Kind == ShipperClient || c.Kind == UnknownClient): // the first release does not tell its kind
+			return "", false
+		case running && c.Kind == CandidateClient:
+			advice = "another shipper will take over within its take-over-after, and then downloads the shipped metadata"
 		case c.Kind == ShipperClient && (last == nil || c.LastContact.After(last.LastContact)):
 			last = &c
 		}
@@ -85,15 +90,14 @@ func (m *Monitor) shipperAbsence(ctx context.Context) string {
 	if last == nil {
 		// A monitor of the first release does not record the shipper that is connected to it.
 		if older, err := m.monsWithout(ctx, featureBackupAge); err == nil && len(older) > 0 {
-			return ""
+			return "", false
 		}
-		return "no log shipper is connected to the monitors; start 'pillarbox ship', or run 'pillarbox unset shipped'"
+		return "no log shipper is connected to the monitors; start 'pillarbox ship', or run 'pillarbox unset shipped'", false
 	}
-	if away := m.now().Sub(last.LastContact); away.Abs() > shipperGrace {
-		return fmt.Sprintf("the log shipper on host %q has had no contact with the monitors since %s; check that 'pillarbox ship' is running",
-			last.Host, last.LastContact.Format(time.RFC3339))
+	if away := m.now().Sub(last.LastContact); away.Abs() > shipperGrace || last.Revoked {
+		why = fmt.Sprintf("the log shipper on host %q has had no contact with the monitors since %s; %s", last.Host, last.LastContact.Format(time.RFC3339), advice)
 	}
-	return ""
+	return why, last.Revoked
 }
 
 // noteSilentShipper warns of a shipper that has never reported a lag, unless its release may not report one.

@@ -223,7 +223,7 @@ func (c *candidate) checkSilence(st *mon.ShippingStatus, owner ship.Mark, reques
 		c.asOf, c.quietSince = st.AsOf, time.Now()
 	}
 	justRestored := st.AsOf.IsZero() && owner.OfCluster() && !c.contested
-	if requested || justRestored || time.Since(c.quietSince) >= c.opt.TakeOverAfter {
+	if requested || justRestored || st.ShipperRevoked || time.Since(c.quietSince) >= c.opt.TakeOverAfter {
 		return nil
 	}
 	return errOtherShipper

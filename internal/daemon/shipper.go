@@ -87,7 +87,7 @@ func RunShipper(ctx context.Context, opt ShipperOptions) error {
 
 func checkShippedFlag(cm *objstore.Map) error {
 	if !cm.HasFlag(objstore.FlagShipped) {
-		return fmt.Errorf("run 'pillarbox set %s' first; otherwise mail hosts delete bodies from external pools that a rebuild may need", objstore.FlagShipped)
+		return fmt.Errorf("run 'pillarbox set %s' first; otherwise mail hosts delete bodies from external pools that a restore may need", objstore.FlagShipped)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -235,6 +236,24 @@ func TestShipperFailover(t *testing.T) {
 	r.sameText(point, files)
 }
 
+func TestRevokedShipperIsReplacedAtOnce(t *testing.T) {
+	harness.Long(t)
+	r := newRestoreTest(oneOSDCluster(t))
+	r.asAdmin("pool", "create", "cloud", "--type", "s3", "--config", r.path("cloud.json"))
+	r.asAdmin("set", "shipped")
+	start := func(name string) *daemon {
+		conf := r.path("client." + name)
+		r.run("join", "--conf", conf, r.asAdmin("token", "create", "client", "client."+name))
+		return r.start(name, slices.Concat(r.with("ship", "--take-over-after", "1h", "--conf", conf, "--data", r.path(name)), r.pool)...)
+	}
+	a := start("a")
+	r.shippedUntil(r.path("a"), time.Now())
+	r.awaitLogText(start("b"), "standing by")
+	a.Kill()
+	r.asAdmin("auth", "revoke", "--force", "client.a")
+	r.shippedUntil(r.path("b"), time.Now())
+}
+
 // TestFirstUploadIsTakenOver loses a shipper before its first manifest.
 func TestFirstUploadIsTakenOver(t *testing.T) {
 	harness.Long(t)
@@ -251,6 +270,26 @@ func TestFirstUploadIsTakenOver(t *testing.T) {
 	r.shippedUntil(r.path("b"), time.Now())
 	r.run(r.with("restore", "--from", r.path("cloud.json"), "--account", plainAccount, "--to", r.path("account"))...)
 	r.sameText(r.path("account"), files)
+}
+
+func TestEmptiedBucketStopsShipping(t *testing.T) {
+	harness.Long(t)
+	r := newRestoreTest(bareCluster(t))
+	files, node := r.nodeInBucket("--durability", "local")
+	r.shippedUntil(r.path("node"), time.Now())
+	meta := r.bucket + "/cloud/meta"
+	r.must(os.Rename(meta, meta+".deleted"))
+	r.write(r.point, map[string]string{sealedAccount + "/4": "the upload succeeds"}, files)
+	harness.Eventually(t, "health reports the loss", func() bool {
+		out, err := r.try("health", "detail", r.point)
+		return strings.Contains(fmt.Sprint(out, err), "nothing can be restored from this pool")
+	})
+	r.must(exec.CommandContext(t.Context(), "cp", "-rlnT", meta+".deleted", meta).Run())
+	r.shippedUntil(r.path("node"), time.Now())
+	r.stop(node)
+	r.run(r.with("restore", "--from", r.path("cloud.json"), "--data", r.path("restored"))...)
+	point, _ := r.up("restored", r.pool...)
+	r.sameText(point, files)
 }
 
 // TestUIDListLeavesBucket keeps a UID list in the bucket for as long as nothing else ships it.

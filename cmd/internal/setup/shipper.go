@@ -59,8 +59,11 @@ func (m *machine) startShipper(ctx context.Context) error {
 
 // awaitFirstCopy takes long for an existing store, or if the active shipper has died.
 func (m *machine) awaitFirstCopy(ctx context.Context) error {
-	unit := shipService.unit()
-	return m.awaitShipped(ctx, time.Now().Add(-usualLag), func() (string, error) {
+	unit, since := shipService.unit(), time.Now()
+	if m.old.machine == "" { // or the last report may be from the replaced server
+		since = since.Add(-usualLag)
+	}
+	return m.awaitShipped(ctx, since, func() (string, error) {
 		if !active(ctx, unit) {
 			return "", fmt.Errorf("%s has stopped: %s", unit, lastLogLine(ctx, unit))
 		}

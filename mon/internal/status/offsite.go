@@ -75,6 +75,8 @@ type ShippingStatus struct {
 	AsOf       time.Time `json:"as_of,omitzero"`        // everything committed by then is shipped
 	LagSeconds *int64    `json:"lag_seconds,omitempty"` // the age of AsOf; nil if it is unknown
 	Forked     bool      `json:"forked,omitempty"`      // the cluster has lost shipped changes, and shipping has stopped
+
+	ShipperRevoked bool `json:"shipper_revoked,omitempty"` // the last active shipper cannot return
 }
 
 // maxStandbyLag is the lag beyond which health warns at both sites.
