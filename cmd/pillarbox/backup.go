@@ -96,6 +96,9 @@ func parseBackup(c *cli.Context) (opt admin.BackupOptions, _ error) {
 	if store.Data != "" {
 		err = opt.Check(true)
 	}
+	if opt.Adopt && opt.To == "" {
+		err = usageError("%s needs --to with --adopt; for the nightly job, run 'pillarbox setup --backup LOCATION --adopt'", c.Command.HelpName)
+	}
 	return opt, cmp.Or(err, needs("to", "key-file")(c))
 }
 

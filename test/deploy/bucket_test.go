@@ -136,7 +136,7 @@ func TestSetupAddsBucket(t *testing.T) {
 	s2.run("systemctl stop pillarbox-ship; while pillarbox client ls | grep 'ship-candidate *s2 .* connected'; do sleep 1; done")
 	s1.refuses("pillarbox retire --force s1", "this host runs pillarbox-ship")
 	s2.run("systemctl start pillarbox-ship; until pillarbox client ls | grep 'ship-candidate *s2 .* connected'; do sleep 1; done")
-	s1.run("timeout 600 pillarbox retire --force s1; ! systemctl is-active pillarbox-ship")
+	s1.run("timeout 600 pillarbox retire --force s1 2>log || { cat log; false; }; grep 'still has .*mail.keys' log; ! systemctl is-active pillarbox-ship")
 	s2.startMailServers()
 	mail.deliverDuring(s2, func() {})
 	const backups = "sed s/mx/backups/ " + poolFile + " | install -m 0600 /dev/stdin /etc/pillarbox/backups.json; pillarbox setup --backup /etc/pillarbox/backups.json"
@@ -150,8 +150,8 @@ func TestSetupAddsBucket(t *testing.T) {
 	const restore = newServer + withBucket + " --restore"
 	s4.interrupt(restore, "start a monitor", "fencing the old store", "skip the UIDs")
 	s4.refuses(newServer+withBucket, "a restore on this host is unfinished")
-	s4.run("out=$(! " + restore + ` 2>&1); grep 'start Dovecot and repeat' <<<"$out"`)
-	s4.run(`out=$(! pillarbox doctor); grep 'restore on this host is unfinished' <<<"$out"`)
+	s4.run("out=$(! " + restore + ` 2>&1); echo "$out"; echo "$out" | grep -q 'start Dovecot and repeat'`)
+	s4.run(`out=$(! pillarbox doctor); echo "$out" | grep 'restore on this host is unfinished'`)
 	s4.run("rm -r " + dbox + "; " + restore)
 	s4.run(backups + " --adopt; systemctl is-enabled pillarbox-backup.timer; pillarbox health")
 	s4.startMailServers()
@@ -183,4 +183,6 @@ func TestSetupBucketWaitsForOtherHosts(t *testing.T) {
 	s1.run("systemctl start pillarbox-backup")
 	s1.expectLargeMailInBucket()
 	mail.check(mx)
+	s1.run(`sed -i s/1b1b/0000/ ` + poolFile + `; systemctl restart pillarbox-mount
+		timeout 120 sh -c 'until pillarbox health | grep POOL_AWAY; do head -c 100k /dev/urandom >/mail/example.org/u0/large; sleep 1; done'`)
 }

@@ -73,6 +73,8 @@ func (m *machine) findBucket(ctx context.Context) error {
 		if b.pool = known.Name; receivesMail(m.cm, known.ID) {
 			return nil
 		}
+	case known != nil:
+		return fault.Damaged.Errorf("the bucket of %s has lost its owner marker; see \"The bucket has lost objects\" in the manual", file)
 	case m.cm.HasOutside():
 		return fault.Usage.Errorf("%s does not describe this cluster's bucket; copy the pool file from a server", file)
 	case m.joining || !m.server:
@@ -193,7 +195,7 @@ func (m *machine) chooseBucket(ctx context.Context) error {
 	if s.Get("backup", "to") != "" {
 		m.shareBucket(backupService)
 	}
-	if enabled(ctx, s3Service.unit()) {
+	if m.server || enabled(ctx, s3Service.unit()) { // the shipper makes the files readable for a later gateway
 		m.shareBucket(s3Service)
 	}
 	return m.chooseShipper(ctx)

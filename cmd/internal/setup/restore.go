@@ -148,7 +148,7 @@ func (m *machine) restoreStore(ctx context.Context) error {
 		return err
 	}
 	if m.Restored = &result; result.Incomplete() { // a warning also shows if a later step fails
-		m.warn("some mail could not be restored; see 'pillarbox health detail'")
+		m.warn("some mail could not be restored; see 'pillarbox health detail' and 'pillarbox verify " + m.bucket.pool + "'")
 	}
 	return nil
 }

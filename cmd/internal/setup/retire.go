@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/dustin/go-humanize"
 
@@ -203,6 +205,7 @@ func (r *removal) forget(ctx context.Context) error {
 	if active(ctx, monUnit) {
 		return errors.New("a monitor still runs on this host; see 'pillarbox mon stat'")
 	}
+	r.warnOfSecrets()
 	err := os.RemoveAll(filepath.Join(r.host.monDir(), datadir.MonDir))
 	for _, dir := range r.host.memberDirs() {
 		for _, name := range []string{member.ConfFile, pki.KeyFile, pki.CertFile, pki.CAFile, "last-map.json"} {
@@ -210,4 +213,16 @@ func (r *removal) forget(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// warnOfSecrets names the files that give access to the mail. They stay, because they may be the last copies.
+func (r *removal) warnOfSecrets() {
+	var files []string
+	for _, table := range []string{"mount", "ship", "backup"} {
+		files = slices.AppendSeq(append(files, r.host.settings.Get(table, "key-file")), maps.Values(r.host.poolFiles(table)))
+	}
+	files = slices.DeleteFunc(files, func(file string) bool { return !exists(file) })
+	if slices.Sort(files); len(files) > 0 {
+		r.warn(fmt.Sprintf("this machine still has %s; before it leaves your site, erase its system disk too", strings.Join(slices.Compact(files), ", ")))
+	}
 }

@@ -33,7 +33,7 @@ type Options struct {
 	Addr        string
 	VolumeDepth int    // 0 if not given
 	Replace     string // a host or an OSD
-	Adopt       bool   // Backup has the backups of the store that this one was restored from
+	Adopt       bool   // as in the backup command
 	Force       bool   // accept disks that are unfit for production, give up the dead one of two disks, and restore a running store
 }
 
