@@ -241,17 +241,25 @@ func TestRevokedShipperIsReplacedAtOnce(t *testing.T) {
 	r := newRestoreTest(oneOSDCluster(t))
 	r.asAdmin("pool", "create", "cloud", "--type", "s3", "--config", r.path("cloud.json"))
 	r.asAdmin("set", "shipped")
-	start := func(name string) *daemon {
+	r.asAdmin("pool", "set", "/", "cloud")
+	point, _ := r.mount("mx", "encrypt", "key-file="+r.path("keys"), "pool=cloud="+r.path("cloud.json"))
+	files := map[string]string{}
+	for i := range 70 { // enough for a pack
+		r.write(point, map[string]string{fmt.Sprint(sealedAccount, "/", i): oldText(i, 3000)}, files)
+	}
+	start := func(name string, flags ...string) *daemon {
 		conf := r.path("client." + name)
 		r.run("join", "--conf", conf, r.asAdmin("token", "create", "client", "client."+name))
-		return r.start(name, slices.Concat(r.with("ship", "--take-over-after", "1h", "--conf", conf, "--data", r.path(name)), r.pool)...)
+		return r.start(name, slices.Concat(r.with("ship", "--take-over-after", "1h", "--conf", conf, "--data", r.path(name)), r.pool, flags)...)
 	}
 	a := start("a")
 	r.shippedUntil(r.path("a"), time.Now())
-	r.awaitLogText(start("b"), "standing by")
+	r.awaitLogText(start("b", "--pack-after", "1s"), "standing by")
 	a.Kill()
 	r.asAdmin("auth", "revoke", "--force", "client.a")
 	r.shippedUntil(r.path("b"), time.Now())
+	harness.Eventually(t, "the successor packs small mail", func() bool { return len(r.externalBodies()) > 0 })
+	r.sameText(point, files)
 }
 
 // TestFirstUploadIsTakenOver loses a shipper before its first manifest.

@@ -21,19 +21,7 @@ func TestLostServerReturnsFromGarage(t *testing.T) { lostServerReturns(t, harnes
 
 // lostServerReturns loses a site under load, and then the site that was restored from it.
 func lostServerReturns(t *testing.T, startS3 func(testing.TB) *harness.S3Server) {
-	harness.Long(t)
-	if plain() {
-		t.Skip("a plain directory has no servers")
-	}
-	b := newBucketSites(t, startS3(t))
-	g := b.newSite(newSiteLedger())
-	g.admin(append([]string{"key", "create"}, g.keys...)...)
-	g.admin("pool", "create", "--type", "s3", "--config", b.poolFile, coldPool)
-	g.admin("pool", "set", "/", coldPool)
-	g.AwaitHealth("s1", "POOL_NOT_SHIPPED")
-	b.serve(g)
-	g.step("create the accounts", g.createAccounts)
-	g.step("fill the large inbox", g.fillLargeInbox)
+	b, g := startBucketSite(t, startS3)
 	g.wantAllMail("at the start")
 	for range 2 {
 		g.deliver("s1", largeUser, largeLetter)
@@ -47,6 +35,24 @@ func lostServerReturns(t *testing.T, startS3 func(testing.TB) *harness.S3Server)
 	}
 	g.awaitShipped()
 	g.admin(g.withAccess("verify", "--conf", g.Admin, coldPool)...)
+}
+
+// startBucketSite returns a site whose accounts have their large mail in a bucket.
+func startBucketSite(t *testing.T, startS3 func(testing.TB) *harness.S3Server) (*bucketSites, *grownSite) {
+	harness.Long(t)
+	if plain() {
+		t.Skip("a plain directory has no servers")
+	}
+	b := newBucketSites(t, startS3(t))
+	g := b.newSite(newSiteLedger())
+	g.admin(append([]string{"key", "create"}, g.keys...)...)
+	g.admin("pool", "create", "--type", "s3", "--config", b.poolFile, coldPool)
+	g.admin("pool", "set", "/", coldPool)
+	g.AwaitHealth("s1", "POOL_NOT_SHIPPED")
+	b.serve(g)
+	g.step("create the accounts", g.createAccounts)
+	g.step("fill the large inbox", g.fillLargeInbox)
+	return b, g
 }
 
 // bucketSites is everything that survives the loss of a site.
