@@ -34,6 +34,8 @@ var (
 		AsOf       time.Time
 		LagSeconds *int64
 		Forked     bool
+
+		ShipperRevoked bool
 	}{})
 	_ = SiteStatus(struct {
 		Role       objstore.SiteRole
