@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -22,7 +21,8 @@ type guide struct {
 }
 
 func (h *host) openGuide(page string) *guide {
-	text, err := os.ReadFile("../../docs/" + page)
+	defer lockManual(h.t)()
+	text, err := os.ReadFile(manualDir + page)
 	must(h.t, err)
 	g := &guide{page: page, host: h}
 	var heading string
@@ -63,20 +63,6 @@ func (g *guide) run(heading string, replacements ...string) string {
 func (g *guide) output(heading string) string {
 	g.host.t.Helper()
 	return strings.TrimSpace(g.take(heading))
-}
-
-var guideTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z`)
-
-// replay executes the next example of a section, which is a prompt and its output, with another
-// time in the command. The output may differ only in its times.
-func (g *guide) replay(heading, time string) string {
-	g.host.t.Helper()
-	command, want, _ := strings.Cut(strings.TrimPrefix(g.take(heading), "# "), "\n")
-	got := g.host.run("TZ=UTC " + guideTime.ReplaceAllString(command, time) + " 2>/dev/null")
-	if guideTime.ReplaceAllString(got, "") != guideTime.ReplaceAllString(strings.TrimSpace(want), "") {
-		g.host.t.Fatalf("%s prints\n%s\nbut %s shows\n%s", command, got, g.page, want)
-	}
-	return got
 }
 
 // requireAllUsed fails if the page has an example that the test has not taken.

@@ -30,15 +30,16 @@ install -m 0600 /dev/stdin /etc/pillarbox/cloud.json <<END
 END
 `
 
-// TestGuides runs every example of the install, backup and restore guides on one host.
+// TestGuides runs the examples without output of the install, single-node, backup and restore guides.
 func TestGuides(t *testing.T) {
 	harness.Long(t)
 	h := bootHost(t, "s1")
 	install, backup, restore := h.openGuide("install.md"), h.openGuide("backup.md"), h.openGuide("restore.md")
+	single := h.openGuide("single-node.md")
 	h.run("echo 127.0.0.1 localhost s1 >/etc/hosts\n" + guideMail)
 
-	followInstall(h, install)
-	followBackup(h, backup)
+	followInstall(h, install, single)
+	followBackup(h, backup, single)
 	followMailRestore(h, restore)
 	followFstab(h, install)
 	followStoreRestore(h, restore)
@@ -46,7 +47,7 @@ func TestGuides(t *testing.T) {
 	followClusterRestore(h, restore)
 	followStandby(h, h.openGuide("standby.md"))
 
-	for _, g := range []*guide{install, backup, restore} {
+	for _, g := range []*guide{install, single, backup, restore} {
 		g.requireAllUsed()
 	}
 }
@@ -57,10 +58,10 @@ func expectMail(h *host, account string) {
 	h.run("diff -r /srv/restore/example.org/alice " + account)
 }
 
-func followInstall(h *host, g *guide) {
+func followInstall(h *host, g, single *guide) {
 	h.upload(buildPackage(h.t), "/root/dist/pillarbox_1.0.deb")
 	g.run("Installing", "make deb", "cd /root") // buildPackage has run it, because the host has no Go
-	g.run("Start a single-node store")
+	single.run("Start the store")
 	if out, err := h.try("cd /; mkdir /bare; mount --bind / /bare; touch /bare/mail/lost"); err == nil || !strings.Contains(out, "not permitted") {
 		h.t.Errorf("a write into the bare mount point returned %v: %s", err, out)
 	}
@@ -68,18 +69,24 @@ func followInstall(h *host, g *guide) {
 
 	h.run(guideProvider)
 	h.openGuide("external-pools.md").run("Set up")
-	h.setTable(g.take("Services and settings"))
+	h.setTable(single.take("Settings"))
+	g.take("Services and settings") // a table for a cluster, which TestTwoServerGuide uses
 	g.run("Services and settings")
 	h.run("pillarbox import /srv/restore/example.org /mail/example.org")
 	expectMail(h, "/mail/example.org/alice")
 }
 
-func followBackup(h *host, g *guide) {
-	g.unused = slices.DeleteFunc(g.unused, func(b codeBlock) bool { return inBackupWalkthrough(b) || inBucketWalkthrough(b) })
-	h.setTable(g.take("Backups"))
-	g.run("Backups")
+// inBucketWalkthrough selects the examples that TestBackupGuideOnBucket in test/outside checks.
+func inBucketWalkthrough(b codeBlock) bool {
+	return slices.Contains([]string{"Back up to a bucket", "Protect the bucket with Object Lock", "Recover deleted or overwritten backups"}, b.heading)
+}
+
+func followBackup(h *host, g, single *guide) {
+	g.unused = slices.DeleteFunc(g.unused, inBucketWalkthrough)
+	h.setTable(single.take("Backups"))
+	single.run("Backups")
 	h.expect("systemctl is-enabled pillarbox-backup.timer", "enabled")
-	g.run("Backups")
+	single.run("Backups")
 	g.run("Watch the age")
 	g.run("List, verify and prune")
 	harness.Eventually(h.t, "the store is healthy", func() bool {
@@ -88,34 +95,7 @@ func followBackup(h *host, g *guide) {
 	})
 }
 
-// guideInvoices writes a backup with three invoices, and one after two of them were deleted.
-const guideInvoices = `
-mkdir /mail/example.org/alice/Maildir/.Invoices; cd /mail/example.org/alice/Maildir/.Invoices; mkdir cur new tmp
-for i in 1 2 3; do printf 'From: billing@example.com\nSubject: Invoice %d\n\nPlease remit\n' $i >cur/170000001$i.M1P1.s1:2,S; done
-cp -a . /srv/invoices
-pillarbox backup
-rm cur/170000001[12].*
-pillarbox backup
-`
-
-func followMerge(h *host, g *guide) {
-	const heading, folder = "Restore mail from a backup", "/mail/example.org/alice/Maildir/.Invoices"
-	h.run(guideInvoices)
-	third := guideTime.FindAllString(g.replay(heading, ""), -1)[2]
-	g.replay(heading, third)
-	g.replay(heading, third)
-	h.run("diff -r /srv/invoices " + folder + "\nrm -r " + folder + "\npillarbox backup")
-}
-
 func followMailRestore(h *host, g *guide) {
-	h.run("rm /mail/example.org/alice/Maildir/cur/*")
-	if out := g.run("Restore from the trash"); !strings.Contains(out, "Large") {
-		h.t.Errorf("the list of the trash lacks a subject:\n%s", out)
-	}
-	expectMail(h, "/mail/example.org/alice")
-
-	followMerge(h, g)
-
 	g.run("Restore one account", "--at 2d", "--at $(sleep 1; date -u +%FT%TZ)") // no backup is older than the test
 	expectMail(h, "/mail/example.org/alice.restored")
 	h.run("rm -r /mail/example.org/alice.restored")
@@ -154,10 +134,8 @@ func followClusterBackup(h *host, g *guide) {
 	h.setTable("[osd.store]\ndata = \"/var/lib/pillarbox/store\"")
 	h.run("systemctl enable --now pillarbox-mon pillarbox-osd@store")
 
-	g.run("Backups")
-	h.setTable("[backup]\n" + pool + `conf = "/var/lib/pillarbox/backup-conf"
-		work-dir = "/var/lib/pillarbox/backup"
-		to = "/backup/cluster"`)
+	h.setTable(g.take("Backups", "/backup/mail", "/backup/cluster") + `pool = ["cloud=/etc/pillarbox/cloud.json"]`)
+	h.openGuide("manual-setup.md").run("Add backups")
 	h.run(`mkdir /backup/cluster; systemctl start pillarbox-backup
 		pillarbox restore --from /backup/cluster --key-file /etc/pillarbox/mail.keys --account example.org/alice --to /srv/alice`)
 	expectMail(h, "/srv/alice")

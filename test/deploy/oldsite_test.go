@@ -74,6 +74,13 @@ func newOldSite(t *testing.T) *site {
 	return s
 }
 
+// useBlockDevice replaces the disk on /srv/disk0 with an empty one that setup accepts without --force.
+func (h *host) useBlockDevice() {
+	h.t.Helper()
+	h.run("umount /srv/disk0; sed -i /disk0/d /etc/fstab")
+	h.addBlockDevice("/srv/disk0")
+}
+
 // addBlockDevice mounts a new ext4 disk through /etc/fstab. It keeps its files when the host is killed.
 func (h *host) addBlockDevice(dir string) {
 	h.t.Helper()

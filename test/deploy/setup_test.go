@@ -76,50 +76,59 @@ func (h *host) swapDisk() {
 
 const secondDisk = "mkdir /srv/disk1; mount -t tmpfs -o size=16g disk /srv/disk1\n"
 
-// TestSetupCluster follows the guide from one server to three, and through each replacement.
-func TestSetupCluster(t *testing.T) {
+// TestWalkthroughCluster follows the guide from one server to three, and through each replacement.
+func TestWalkthroughCluster(t *testing.T) {
 	harness.Long(t)
 	s, mail := newSite(t), &ledger{}
-	s1, s2, s3 := s.addServer("s1"), s.addServer("s2"), s.addServer("s3")
-	g := s1.openGuide("cluster.md")
-	next := s1.change(g.command("Set up", "/mail", "/mail"+withKeys))
+	s1 := s.addServer("s1")
+	s1.useBlockDevice()
+	s1.run("rm " + keyFile)
+	w := openWalkthrough(t, "cluster.md", s.hosts)
+	w.follow("Set up")
+	s2, s3 := s.addServer("s2"), s.addServer("s3")
+	s2.useBlockDevice()
+	s3.useBlockDevice()
 	s1.startMailServers()
 	mail.deliverDuring(s1, func() {
-		s2.change(next)
+		next := newServer + withKeys + " --join " + w.token
+		w.follow("Add a server")
 		s2.run("grep s2:7100 /etc/pillarbox/cluster.json")
 		s3.refuses(next, "unknown, used or expired")
-		join := g.command("Add a server", "TOKEN", s2.token())
+		join := newServer + " --join " + w.token
 		if out, err := s3.try(join + " --force"); err == nil || !strings.Contains(out, "add --key-file") {
 			t.Fatalf("setup without the key file returned %v:\n%s", err, out)
 		}
 		s3.change(join + withKeys)
 		s3.expectCluster(3, 3)
 		s3.refuses("pillarbox retire s3", "two servers without a witness")
-		s3.change(secondDisk + g.command("Add a disk"))
+		s3.addBlockDevice("/srv/disk1")
+		w.follow("Add a disk")
 
 		s2.swapDisk()
+		s2.useBlockDevice()
+		s1.awaitOSDDown("s2")
 		s2.refuses("pillarbox setup --disk /srv/disk0", "--replace osd.1")
 		s2.refuses("pillarbox setup --disk /srv/disk0 --replace osd.0", "osd.0 belongs to s1")
 		s2.refuses("pillarbox setup --disk /srv/disk0 --replace osd.11", "no such host or OSD")
-		replace := g.command("Replace a disk")
-		s2.change(replace)
-		s2.change(replace)
+		w.follow("Replace a disk")
+		s2.change("pillarbox setup --disk /srv/disk0 --replace osd.1")
 		s2.expectCluster(3, 4)
 
 		s2.change("mkdir /backup; pillarbox setup --backup /backup")
 		s2.init.Kill()
 		s2 = s.addServer("s2")
 		s1.awaitOSDDown("s2")
-		replace = g.command("Replace a server", "TOKEN", s1.token(), "/mail", "/mail"+withKeys)
-		s2.refuses(strings.Replace(replace, "--replace s2", "", 1), "already has a host s2")
-		s2.change(replace + " 2>&1 | tee /root/log")
-		s2.run("grep 'backup job of s2 (/backup) is gone' /root/log; pillarbox auth ls | grep 'client.s2-bak .*revoked'")
+		s2.useBlockDevice()
+		w.token = s1.token()
+		s2.refuses(newServer+withKeys+" --join "+w.token, "already has a host s2")
+		w.follow("Replace a server")
+		s2.run("pillarbox auth ls | grep 'client.s2-bak .*revoked'")
 		s2.expectCluster(3, 4)
 		s1.expect("pillarbox auth ls | grep -c '^[a-z]*.s2 .*revoked'", "3")
 
 		s.addServer("s4").change("pillarbox setup --disk /srv/disk0 --join " + s1.token())
 		s1.refuses("pillarbox retire s3", "run this command there")
-		s3.change(g.command("Retire a server"))
+		w.follow("Retire a server")
 		s1.expectCluster(3, 3)
 		s3.expect("systemctl list-units --state active --no-legend 'pillarbox*'; find /etc/pillarbox /var/lib/pillarbox -name tls.key", "")
 	})
@@ -129,6 +138,7 @@ func TestSetupCluster(t *testing.T) {
 	s2.expectCluster(2, 2)
 	s2.startMailServers()
 	mail.check(s2)
+	w.finish("Warnings", "After a trial", "One of two disks has died", "Retire a mail host", "Reinstall a mail host")
 }
 
 func TestSetupTwoServers(t *testing.T) {
@@ -264,8 +274,8 @@ func TestSetupConvertsSingleNode(t *testing.T) {
 	s, mail := newSite(t), &ledger{}
 	s1 := s.addServer("s1")
 	s1.run(guideProvider + "mkdir -p /mail /backup/mail")
-	s1.setTable(s1.openGuide("install.md").take("Services and settings"))
-	s1.setTable(s1.openGuide("backup.md").take("Backups"))
+	s1.setTable(s1.openGuide("single-node.md").take("Settings"))
+	s1.setTable(s1.openGuide("single-node.md").take("Backups"))
 	s1.run("systemctl enable --now pillarbox-mount; pillarbox s3 user create app")
 	s1.startMailServers()
 	mail.deliverDuring(s1, func() { s1.run("systemctl start pillarbox-backup") })

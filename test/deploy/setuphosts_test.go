@@ -2,32 +2,18 @@ package deploy
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"pillarbox/test/harness"
 )
-
-// command returns the command of a section's next example, which is a prompt and its output.
-func (g *guide) command(heading string, replacements ...string) string {
-	g.host.t.Helper()
-	command, _, _ := strings.Cut(strings.TrimPrefix(g.take(heading, replacements...), "# "), "\n")
-	return command
-}
-
-// on continues the guide on another host.
-func (g *guide) on(h *host) *guide {
-	g.host = h
-	return g
-}
 
 func (h *host) setAddress(ip string) {
 	h.t.Helper()
 	h.run("ip address flush dev eth0; ip address add " + ip + "/24 dev eth0")
 }
 
-// TestSetupChangesAddresses moves one server, then all machines at once, and then one of several.
-func TestSetupChangesAddresses(t *testing.T) {
+// TestWalkthroughAddresses moves one server, then all machines at once, and then one of several.
+func TestWalkthroughAddresses(t *testing.T) {
 	harness.Long(t)
 	s, mail := newSite(t), &ledger{}
 	s1, s2, witness, mx := s.addServer("s1"), s.addServer("s2"), s.addServer("witness"), s.addServer("mx1")
@@ -45,15 +31,15 @@ func TestSetupChangesAddresses(t *testing.T) {
 	s1.refuses("pillarbox host renumber s2=10.77.0.20", "another server at this address")
 	s1.refuses("echo 127.0.1.1 own >>/etc/hosts; pillarbox host renumber s1=own", "other machines cannot reach")
 
-	g, mount := s1.openGuide("maintenance.md"), mx.invocations()
+	w, mount := openWalkthrough(t, "maintenance.md", s.hosts), mx.invocations()
 	mail.deliverDuring(mx, func() {
 		for i, h := range []*host{s1, s2, witness, mx} {
 			h.setAddress(fmt.Sprint("192.0.2.", 11+i))
 		}
 		s2.run("systemctl restart --no-block pillarbox-mon pillarbox-osd@disk0") // they fail, as after a reboot
 		s2.refuses("pillarbox host renumber s1=192.0.2.11", "add s2=ADDRESS")
-		renumber := s1.openGuide("maintenance.md").command("The whole site")
-		must(t, g.transcript("The whole site"))
+		renumber := w.section("The whole site")[0].command
+		w.follow("The whole site")
 		s2.run(renumber)
 		witness.change(renumber)
 		mx.run(renumber)
@@ -64,20 +50,21 @@ func TestSetupChangesAddresses(t *testing.T) {
 	})
 	mail.deliverDuring(mx, func() {
 		s2.setAddress("192.0.2.22")
-		must(t, g.on(s2).transcript("One server"))
+		w.follow("One server")
 	})
-	must(t, g.transcript("List the hosts"))
+	w.follow("List the hosts")
 	if mx.invocations() != mount {
 		t.Error("the mount has restarted")
 	}
+	w.finish()
 }
 
-func TestSetupKnowsHosts(t *testing.T) {
+func TestWalkthroughMailHosts(t *testing.T) {
 	harness.Long(t)
 	s := newSite(t)
 	s1, s2, mx, twin := s.addServer("s1"), s.addServer("s2"), s.addServer("mx1"), s.addServer("s4")
 	s2.change(s1.change("pillarbox setup --disk /srv/disk0"))
-	g := s2.openGuide("cluster.md")
+	w := openWalkthrough(t, "cluster.md", s.hosts)
 	s2.run(secondDisk + "ip rule add to 10.77.0.2 ipproto tcp sport 7111 blackhole")
 	s2.refuses("pillarbox setup --force --disk /srv/disk1", "open TCP port 7111")
 
@@ -98,14 +85,16 @@ func TestSetupKnowsHosts(t *testing.T) {
 		harness.Eventually(t, "mx1 is disconnected", func() bool { return s1.run("pillarbox client ls | grep 'mx1.* connected' || true") == "" })
 	}
 	awaitDisconnect()
-	t.Log(mx.run(g.command("Reinstall a mail host", "TOKEN", s1.token())))
+	w.token = s1.token()
+	w.follow("Reinstall a mail host")
 	twin.refuses("pillarbox status --conf /var/lib/pillarbox/client", "revoked")
 
 	const conf = " --conf /var/lib/pillarbox/backup-conf "
 	mx.run("mkdir -p /backup/mail; pillarbox join" + conf + s1.run("pillarbox token create client client.backup"))
 	mx.run("pillarbox backup --to /backup/mail --work-dir /var/lib/pillarbox/backup" + conf + withKeys + "; systemctl disable --now pillarbox-mount")
 	awaitDisconnect()
-	must(t, g.on(s1).transcript("Retire a mail host"))
+	w.follow("Retire a mail host")
 	mx.refuses("pillarbox status"+conf, "revoked")
 	s1.expect(`pillarbox host ls --format json | python3 -c 'import json, sys; print(*(h["name"] for h in json.load(sys.stdin)))'`, "s1 s2")
+	w.save()
 }

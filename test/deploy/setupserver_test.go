@@ -1,7 +1,6 @@
 package deploy
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 
@@ -18,38 +17,23 @@ func bootServer(t *testing.T) *host {
 	return h
 }
 
-// waitingLines are printed only if a step takes long.
-var waitingLines = regexp.MustCompile(`(?m)^  .*\n`)
-
-// transcript runs the next example of a section, which is a prompt and the start of its output.
-func (g *guide) transcript(heading string) error {
-	g.host.t.Helper()
-	command, want, _ := strings.Cut(strings.TrimPrefix(g.output(heading), "# "), "\n")
-	got, err := g.host.try("timeout 600 " + command)
-	if !strings.HasPrefix(waitingLines.ReplaceAllString(got, ""), want) {
-		g.host.t.Errorf("%s prints\n%s\nbut %s shows\n%s", command, got, g.page, want)
-	}
-	return err
-}
-
-func TestSetupAfterMistakes(t *testing.T) {
+func TestWalkthroughMistakes(t *testing.T) {
 	harness.Long(t)
 	h := bootServer(t)
-	g := h.openGuide("cluster.md")
+	w, g := h.openWalkthrough("cluster.md"), h.openGuide("cluster.md")
 	const setup, trial = "pillarbox setup --disk /srv/disk0 --mount /mail", "find /var/lib/pillarbox/store -printf '%p %u %s %T@\n'"
 	h.run("mkdir /mail; pillarbox mount --data /var/lib/pillarbox/store --s3 off /mail; mkdir -p /mail/example.org/alice; pillarbox umount /mail")
 	before := h.run(trial)
 	h.refuses(setup+" --force", "was not given")
-	if g.transcript("After a trial") == nil {
-		t.Fatal("setup has accepted the trial store")
-	}
+	w.section("After a trial")[0].fails = true
+	w.follow("After a trial")
 	g.run("After a trial")
 
 	h.run("umount /srv/disk0; echo disk /srv/disk0 tmpfs nofail >/etc/fstab")
 	h.refuses(setup, "not mounted")
 	h.run(": >/etc/fstab")
 	h.refuses(`: >/root/screen; { timeout 60 sh -c 'until grep -q Ctrl-C /root/screen; do sleep 0.1; done'; printf '\3'; } | script -qefc '`+setup+"' /root/screen", "root file system")
-	must(t, g.transcript("Warnings"))
+	w.follow("Warnings")
 	h.expectCluster(1, 1)
 	h.expect(trial, before)
 
@@ -63,6 +47,7 @@ func TestSetupAfterMistakes(t *testing.T) {
 	h.addDisk()
 	h.change(setup)
 	h.expect("systemctl show --value -p ActiveState postfix@-", "inactive")
+	w.save()
 }
 
 func TestSetupCreatesOneKey(t *testing.T) {
@@ -108,7 +93,7 @@ func TestSetupBackups(t *testing.T) {
 	h.startMailServers()
 	h.setTable("[backup]")
 	h.run("systemctl disable --now pillarbox-backup.timer; pillarbox backup max-age 3d /mail")
-	mail.deliverDuring(h, func() { must(t, h.openGuide("cluster.md").transcript("Nightly backups")) })
+	mail.deliverDuring(h, func() { h.run("timeout 600 pillarbox setup --backup /backup/mail") })
 	h.expect("pillarbox backup max-age /mail; grep ^retention "+settingsFile, "maximum age  3d\nretention = \"30d\"")
 
 	h.run("mount -o remount,ro /backup/mail")
@@ -121,8 +106,8 @@ func TestSetupBackups(t *testing.T) {
 		pillarbox umount /provider; ` + copyKeys + "; pillarbox doctor --skip clock,fsync,bind-mounts") // the services keep a copy of the provider's mount
 }
 
-// TestSetupReplacesOneOfTwoDisks loses each of the original disks while mail arrives.
-func TestSetupReplacesOneOfTwoDisks(t *testing.T) {
+// TestWalkthroughTwoDisks loses each of the original disks while mail arrives.
+func TestWalkthroughTwoDisks(t *testing.T) {
 	harness.Long(t)
 	h, mail := bootServer(t), &ledger{}
 	h.run(secondDisk + "mkdir /backup /srv/spare; echo disk /srv/disk1 tmpfs size=16g >/etc/fstab; pillarbox key create" + withKeys)
@@ -131,6 +116,7 @@ func TestSetupReplacesOneOfTwoDisks(t *testing.T) {
 		t.Errorf("setup does not warn first:\n%s", out)
 	}
 	h.startMailServers()
+	w := h.openWalkthrough("cluster.md")
 	lose := func(disk string) {
 		h.run("d=" + disk + "; systemctl start pillarbox-backup; systemctl kill -s KILL pillarbox-osd@$d; systemctl stop pillarbox-osd@$d; umount /srv/$d")
 		h.awaitOSDDown("s1")
@@ -139,7 +125,7 @@ func TestSetupReplacesOneOfTwoDisks(t *testing.T) {
 	mail.deliverDuring(h, func() {
 		lose("disk1")
 		h.run("mount /srv/disk1")
-		must(t, h.openGuide("cluster.md").transcript("One of two disks has died"))
+		w.follow("One of two disks has died")
 	})
 	mail.deliverDuring(h, func() {
 		const replace = "pillarbox setup --disk /srv/spare --replace osd.0"
@@ -155,4 +141,5 @@ func TestSetupReplacesOneOfTwoDisks(t *testing.T) {
 	h.run("systemctl restart pillarbox-mount; systemctl start pillarbox-backup" + awaitJobs)
 	mail.check(h)
 	h.expect("pillarbox health 2>/dev/null | grep -oE '[A-Z]+_[A-Z_]+'", "HEALTH_WARN\nPOOL_NO_REDUNDANCY")
+	w.save()
 }

@@ -18,17 +18,17 @@ func TestTwoServerGuide(t *testing.T) {
 	}
 	g := s1.openGuide("two-servers.md")
 
-	s1.openGuide("cluster.md").run("Create the first monitor")
+	s1.openGuide("manual-setup.md").run("Create the first monitor")
 	s.followAddMonitor(s2, "mon.b")
 	for _, h := range []*host{s1, s2} {
-		cluster := h.openGuide("cluster.md")
-		h.setTable(cluster.take("Add OSDs", "s2:", h.name+":"))
-		s.followJoin(h, cluster.take("Add OSDs"))
+		manual := h.openGuide("manual-setup.md")
+		h.setTable(manual.take("Add OSDs", "s2:", h.name+":"))
+		s.followJoin(h, manual.take("Add OSDs"))
 	}
 	s1.run("pillarbox set manual-failover")
 	for _, h := range []*host{s1, s2} {
-		h.setTable("[mount]\nmountpoint = \"/mail\"\nconf = \"/var/lib/pillarbox/client\"")
-		s.followJoin(h, h.openGuide("cluster.md").take("Add mail hosts", "mx1", h.name))
+		h.setTable(h.openGuide("install.md").take("Services and settings"))
+		s.followJoin(h, h.openGuide("manual-setup.md").take("Add mail hosts", "mx1", h.name))
 	}
 	s1.expectCluster(2, 2)
 	s2.run(guideMail + "pillarbox import /srv/restore/example.org /mail/example.org")
@@ -51,7 +51,7 @@ func TestTwoServerGuide(t *testing.T) {
 }
 
 func (s *site) followAddMonitor(h *host, name string) {
-	g := h.openGuide("cluster.md")
+	g := h.openGuide("manual-setup.md")
 	h.setTable("[mon]\ndata = \"/var/lib/pillarbox/mon\"\n" + g.take("Add monitors", "s2:", h.name+":"))
 	s.followJoin(h, g.take("Add monitors", "mon.b", name))
 }

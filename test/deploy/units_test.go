@@ -16,7 +16,7 @@ KillMode=mixed
 WantedBy=multi-user.target
 `
 
-// TestPackagedUnits follows docs/cluster.md under a real systemd.
+// TestPackagedUnits follows docs/manual-setup.md under a real systemd.
 func TestPackagedUnits(t *testing.T) {
 	harness.Long(t)
 	deb := buildPackage(t)

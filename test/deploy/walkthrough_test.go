@@ -4,8 +4,11 @@ import (
 	"flag"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 var updateWalkthroughs = flag.Bool("update", false, "rewrite the output in the manual's console blocks")
@@ -15,37 +18,74 @@ type step struct {
 	heading, host, command string
 	before                 string // the page from the previous step's output to this one's
 	output                 string
-	done                   bool
+	done, changed          bool
+	fails                  bool // the page shows a refusal
 }
 
 // walkthrough is a manual page whose console blocks have lines of the form "host# command", each followed by its output.
 type walkthrough struct {
 	t     *testing.T
-	file  string
+	page  string
 	hosts map[string]*host
 	steps []*step
 	rest  string // the page after the last output
 	token string // the last one that a command has printed
+	time  string // replaces TIME; a printed skip-uids command sets it
 }
 
 var (
-	promptLine = regexp.MustCompile(`^([a-z][a-z0-9]*)# (.+)`)
-	nextToken  = regexp.MustCompile(`(?:    echo|this token:)\s+(\S+)`)
-	// slowStep matches the progress that a step of setup, or another command, prints if it takes long.
-	slowStep = regexp.MustCompile(`(?m)^(\[\d+/\d+\] .*\n(?:time=.*\n)?)(?:  .*\n)+|^time=.* level=INFO .* elapsed=.*\n`)
+	promptLine   = regexp.MustCompile(`^([a-z][a-z0-9]*)# (.+)`)
+	nextToken    = regexp.MustCompile(`(?:    echo|this token:)\s+(\S+)`)
+	printedTime  = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z`)
+	skipUIDsTime = regexp.MustCompile(`skip-uids --since (\S+)`)
+	// commitSuffix follows the version in a build from a checkout.
+	commitSuffix = regexp.MustCompile(`\+[0-9a-f]{12}(\.dirty)?`)
+	padding      = regexp.MustCompile(` +`)
+	// progressLog and slowStep match the progress that a command, or a step of setup, prints if it takes long.
+	progressLog = regexp.MustCompile(`(?m)^time=.* level=INFO .* elapsed=.*\n`)
+	slowStep    = regexp.MustCompile(`(?m)^(\[\d+/\d+\] .*\n(?:(?:time=|pillarbox: warning: ).*\n)?)(?:  .*\n)+`)
 	// varying matches the output that differs between correct runs.
 	varying = regexp.MustCompile(strings.Join([]string{
-		guideTime.String(), `\d{8}T\d{6}Z\.\d+`, // times
-		`\b(\d+m)?[\d.]+ ?(m?s|[KMGT]iB)\b`,         // durations and sizes
-		`\b[0-9a-f]{8,}(-[0-9a-f]+)*\b`, `@if\d+ +`, // IDs
+		printedTime.String(), `\d{4}-\d\d-\d\d [\d:]{8}`, `\d{8}T\d{6}Z\.\d+`, // times
+		`\b(\d+m)?[\d.]+ ?(m?s|([KMGT]i)?B)\b`,                                 // durations and sizes
+		`\b[0-9a-f]{8,}(-[0-9a-f]+)*\b`, `@if\d+ +`, `\.M\d+P\d+`, `epoch \d+`, // IDs
 		`namespaces: \d+`, `HEALTH_OK|HEALTH_WARN, only because data is moving`,
 	}, "|"))
 )
 
+// stable removes the parts of an output that vary, including the widths of columns.
+func stable(output string) string {
+	return padding.ReplaceAllString(varying.ReplaceAllString(output, "*"), " ")
+}
+
+const manualDir = "../../docs/"
+
+// lockManual keeps the tests in other processes from reading or writing a page until unlock is called.
+func lockManual(t *testing.T) (unlock func()) {
+	dir, err := os.Open(manualDir)
+	must(t, err)
+	must(t, unix.Flock(int(dir.Fd()), unix.LOCK_EX))
+	return func() { must(t, dir.Close()) }
+}
+
 func openWalkthrough(t *testing.T, page string, hosts map[string]*host) *walkthrough {
 	t.Helper()
-	w := &walkthrough{t: t, file: "../../docs/" + page, hosts: hosts}
-	text, err := os.ReadFile(w.file)
+	defer lockManual(t)()
+	w := parseWalkthrough(t, page)
+	w.hosts = hosts
+	return w
+}
+
+// openWalkthrough opens a page for the commands of one host.
+func (h *host) openWalkthrough(page string) *walkthrough {
+	h.t.Helper()
+	return openWalkthrough(h.t, page, map[string]*host{h.name: h})
+}
+
+func parseWalkthrough(t *testing.T, page string) *walkthrough {
+	t.Helper()
+	w := &walkthrough{t: t, page: page}
+	text, err := os.ReadFile(manualDir + page)
 	must(t, err)
 	var heading, fence string
 	for line := range strings.Lines(string(text)) {
@@ -71,19 +111,22 @@ func openWalkthrough(t *testing.T, page string, hosts map[string]*host) *walkthr
 	return w
 }
 
-// follow runs the commands of some sections. Each must succeed, and print what the page shows.
+// section returns the steps under a heading.
+func (w *walkthrough) section(heading string) []*step {
+	w.t.Helper()
+	steps := slices.DeleteFunc(slices.Clone(w.steps), func(s *step) bool { return s.heading != heading })
+	if len(steps) == 0 {
+		w.t.Fatalf("%s has no command in the section %q", w.page, heading)
+	}
+	return steps
+}
+
+// follow runs the commands of some sections. Each must print what the page shows.
 func (w *walkthrough) follow(headings ...string) {
 	w.t.Helper()
 	for _, heading := range headings {
-		found := false
-		for _, s := range w.steps {
-			if s.heading == heading {
-				found = true
-				w.run(s)
-			}
-		}
-		if !found {
-			w.t.Fatalf("%s has no command in the section %q", w.file, heading)
+		for _, s := range w.section(heading) {
+			w.run(s)
 		}
 	}
 }
@@ -92,34 +135,61 @@ func (w *walkthrough) run(s *step) {
 	w.t.Helper()
 	h := w.hosts[s.host]
 	if h == nil {
-		w.t.Fatalf("%s: the test has no host %s", w.file, s.host)
+		w.t.Fatalf("%s: the test has no host %s", w.page, s.host)
 	}
-	got := h.run(strings.NewReplacer("TOKEN", w.token, "pillarbox doctor", "pillarbox doctor --skip "+machineChecks).Replace(s.command))
+	got, err := h.try(strings.NewReplacer("TOKEN", w.token, "TIME", w.time, "pillarbox doctor", "pillarbox doctor --skip "+machineChecks).Replace(s.command))
+	w.t.Logf("%s# %s\n%s", s.host, s.command, got)
+	if (err != nil) != s.fails {
+		w.t.Fatalf("%s: %s returned %v", w.page, s.command, err)
+	}
+	if since := skipUIDsTime.FindStringSubmatch(got); since != nil {
+		w.time = since[1]
+	}
 	if join := nextToken.FindStringSubmatch(got); join != nil {
 		w.token, got = join[1], strings.ReplaceAll(got, join[1], "TOKEN")
 	}
 	if got != "" {
-		got = slowStep.ReplaceAllString(got+"\n", "$1")
+		got = progressLog.ReplaceAllString(got+"\n", "")
+		got = slowStep.ReplaceAllString(got, "$1")
+		got = commitSuffix.ReplaceAllString(got, "")
 	}
 	switch s.done = true; {
-	case varying.ReplaceAllString(got, "*") == varying.ReplaceAllString(s.output, "*"):
+	case stable(got) == stable(s.output):
 	case *updateWalkthroughs:
-		s.output = got
+		s.output, s.changed = got, true
 	default:
-		w.t.Errorf("%s prints\n%s\nbut %s shows\n%s\nIf the change is intended, run `make walkthroughs`.", s.command, got, w.file, s.output)
+		w.t.Errorf("%s prints\n%s\nbut %s shows\n%s\nIf the change is intended, run `make walkthroughs`.", s.command, got, w.page, s.output)
 	}
 }
 
-// finish requires that every command has run. With -update, it writes the page.
-func (w *walkthrough) finish() {
+// finish requires that every command has run, except in the sections that other tests follow. It then saves the page.
+func (w *walkthrough) finish(elsewhere ...string) {
 	w.t.Helper()
-	var page strings.Builder
 	for _, s := range w.steps {
-		if page.WriteString(s.before + s.output); !s.done {
-			w.t.Errorf("no test runs this command of %s: %s", w.file, s.command)
+		if !s.done && !slices.Contains(elsewhere, s.heading) {
+			w.t.Errorf("no test runs this command of %s: %s", w.page, s.command)
 		}
 	}
-	if *updateWalkthroughs && !w.t.Failed() {
-		must(w.t, os.WriteFile(w.file, []byte(page.String()+w.rest), 0o644))
+	w.save()
+}
+
+// save writes the output that -update has changed. It keeps the changes of other tests to the same page.
+func (w *walkthrough) save() {
+	w.t.Helper()
+	if w.t.Failed() || !slices.ContainsFunc(w.steps, func(s *step) bool { return s.changed }) {
+		return
 	}
+	defer lockManual(w.t)()
+	current := parseWalkthrough(w.t, w.page)
+	if !slices.EqualFunc(current.steps, w.steps, func(a, b *step) bool { return a.command == b.command }) {
+		w.t.Fatalf("the commands of %s have changed during the test", w.page)
+	}
+	var page strings.Builder
+	for i, s := range current.steps {
+		if w.steps[i].changed {
+			s.output = w.steps[i].output
+		}
+		page.WriteString(s.before + s.output)
+	}
+	must(w.t, os.WriteFile(manualDir+w.page, []byte(page.String()+current.rest), 0o644))
 }

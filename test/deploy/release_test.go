@@ -1,0 +1,89 @@
+package deploy
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"pillarbox/test/harness"
+)
+
+// packageReleases builds /root/0.4.0.deb with the last release's program and units, and /root/0.5.0.deb with today's.
+func (h *host) packageReleases() {
+	archive := exec.Command("git", "-C", "../..", "archive", "-o", h.path("/root/units.tar"), harness.LastRelease+":deploy/systemd")
+	if out, err := archive.CombinedOutput(); err != nil {
+		h.t.Fatalf("read the last release's units: %v\n%s", err, out)
+	}
+	h.upload(harness.ReleasedBinary(h.t, harness.LastRelease), "/root/pillarbox")
+	h.repack("0.4.0", "install ../pillarbox usr/bin; rm usr/lib/systemd/system/*; tar -C usr/lib/systemd/system -xf ../units.tar")
+	h.upload(harness.Binary(h.t), "/root/pillarbox")
+	h.repack("0.5.0", "install ../pillarbox usr/bin")
+}
+
+// newReleasedSite sets up two servers, a witness and backups with the last release. Each host has the new package in /root.
+func newReleasedSite(t *testing.T) *site {
+	s := newSite(t, "s1", "s2", "witness")
+	s1, s2 := s.hosts["s1"], s.hosts["s2"]
+	s.control.packageReleases()
+	for _, h := range s.hosts {
+		h.upload(s.control.path("/root/0.4.0.deb"), "/root/old.deb")
+		h.upload(s.control.path("/root/0.5.0.deb"), "/root/pillarbox_0.5.0.deb")
+		h.run("dpkg -i /root/old.deb")
+	}
+	s1.run("mkdir -p /backup/mail; pillarbox key create" + withKeys)
+	s2.upload(s1.path(keyFile), keyFile)
+	s2.change(s1.change(newServer + withKeys))
+	s.hosts["witness"].change("pillarbox setup --witness --join " + s1.token())
+	s1.setTable(s1.openGuide("backup.md").take("Backups"))
+	s1.openGuide("manual-setup.md").run("Add backups")
+	s1.startMailServers()
+	s2.startMailServers()
+	return s
+}
+
+// TestWalkthroughUpgrade upgrades a site while mail arrives. It then loses the site, and restores it onto one server.
+func TestWalkthroughUpgrade(t *testing.T) {
+	harness.Long(t)
+	s, mail := newReleasedSite(t), &ledger{}
+	s1 := s.hosts["s1"]
+	w := openWalkthrough(t, "upgrading.md", s.hosts)
+	mail.deliverDuring(s1, func() {})
+	mail.deliverDuring(s1, func() {
+		w.follow("1. Check and back up")
+		for _, h := range s.hosts {
+			h.run("cd /root\n" + h.openGuide("upgrading.md").take("2. Install the package"))
+		}
+		w.follow("3. Restart the monitors")
+		harness.Eventually(t, "the new monitors list both mounts", func() bool { return strings.Count(s1.run("pillarbox host ls"), "mount") == 2 })
+		w.follow("4. Restart the OSDs", "5. Reload the mounts", "6. Enable the new formats")
+	})
+	s1.expectCluster(3, 3)
+	w.follow("How you know that it worked")
+	mail.check(s.hosts["s2"])
+	w.finish()
+
+	readme := s1.openWalkthrough("../README.md")
+	readme.follow("Pillarbox")
+	readme.finish()
+
+	s.restoreOntoOneServer(mail)
+}
+
+// restoreOntoOneServer follows the advice of docs/lost-site.md for an encrypted site with several servers.
+func (s *site) restoreOntoOneServer(mail *ledger) {
+	s3, s4 := s.addServer("s3"), s.addServer("s4")
+	s3.copyFrom(s.hosts["s1"], "/backup")
+	for _, name := range []string{"s1", "s2", "witness"} {
+		s.hosts[name].init.Kill()
+	}
+	const restore = "pillarbox restore --from /backup/mail --conf /etc/pillarbox" + withKeys
+	s3.change("pillarbox setup --disk /srv/disk0")
+	s3.refuses(restore, "--map-pool")
+	s.t.Log(s3.run(restore + " --map-pool meta=1 --map-pool data=1"))
+	s3.change("pillarbox setup --mount /mail --encrypt")
+	s4.change(newServer + " --encrypt --join " + s3.token())
+	s3.init.Kill()
+	s4.run("pillarbox failover --yes s3")
+	s4.startMailServers()
+	mail.check(s4)
+}
