@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
+	"pillarbox/osd/internal/kvdb"
 )
 
 // ApplyBatch executes changes that a client has made under its delegations, in order and in
@@ -42,7 +44,11 @@ func (g *Group) ApplyBatch(ctx context.Context, lease objstore.Lease, r objstore
 			for len(out) < len(list) && all.size < batchEntryBytes {
 				m := list[len(out)]
 				r.Seq = m.Seq
-				out = append(out, g.applyOne(all, r, m))
+				outcome := g.applyOne(all, r, m)
+				if _, failed := errors.AsType[*kvdb.Failure](outcome.Err); failed {
+					return outcome.Err // an outcome is final, but the next leader can apply the change
+				}
+				out = append(out, outcome)
 			}
 			return nil
 		})
