@@ -43,6 +43,8 @@ func checkClaim(ctx context.Context, m *Monitor, claim HostClaim, tokenHash stri
 		switch {
 		case h.Name != claim.Name && hasName:
 			return nil, fmt.Errorf("the host %s has credentials named after %s; change this machine's name: %w", h.Name, claim.Name, objstore.NotPermitted)
+		case h.Name != claim.Name && strings.EqualFold(h.Name, claim.Name):
+			return nil, fmt.Errorf("the cluster already has a host %s, which differs from %s only in case; change this machine's name: %w", h.Name, claim.Name, objstore.NotPermitted)
 		case h.Name != claim.Name:
 		case claim.Replace:
 			replaced = slices.DeleteFunc(h.Credentials, func(name string) bool { return slices.Contains(h.Shared, name) })

@@ -41,6 +41,9 @@ func TestHostNameIsTakenOnce(t *testing.T) {
 	if rest := slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, objstore.NotPermitted) }); len(rest) != 1 || rest[0] != nil {
 		t.Fatalf("the joins that were not refused returned %v", rest)
 	}
+	if err := m.CheckHostClaim(t.Context(), HostClaim{Name: "MX"}, strings.Repeat("0", access.TokenIDLength)); !errors.Is(err, objstore.NotPermitted) {
+		t.Errorf("the same name in capitals: %v", err)
+	}
 	give[Changed](t, m, "auth revoke client.mx")
 	must(t, joinMailHost(t, m, HostClaim{Name: "mx"}))
 	must(t, joinMailHost(t, m, HostClaim{})) // as release 0.4 joins
