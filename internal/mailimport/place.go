@@ -3,7 +3,6 @@ package mailimport
 import (
 	"bufio"
 	"bytes"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/mutable"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/uncached"
 )
@@ -19,13 +19,12 @@ import (
 // Names of files being written: a dot keeps mail software away from them, and
 // a run that goes on finds the ones left by a killed run.
 const (
-	tempPrefix = ".pbimport-"
+	tempPrefix = mutable.ImportPrefix
 	tempLen    = len(tempPrefix) + 16
 )
 
 func tempName(path string) string {
-	sum := sha256.Sum256([]byte(filepath.Base(path)))
-	return filepath.Join(filepath.Dir(path), fmt.Sprintf("%s%x", tempPrefix, sum[:8]))
+	return filepath.Join(filepath.Dir(path), mutable.ImportName(filepath.Base(path)))
 }
 
 // item is a file to be put in place, or a symlink.

@@ -62,7 +62,7 @@ func (t *tracer) checkAccess(ctx context.Context, name, inbox string) error {
 	} else if !master.Sees(dir) {
 		t.result.add(automatic("The running Dovecot does not see the mount.", change{apply: "systemctl try-restart dovecot"}))
 	}
-	entry, err := program.Output(ctx, "doveadm", "user", "-u", "--", name)
+	entry, err := userdbEntry(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func (h *Host) sampleUsers(ctx context.Context, d *dovecot.Settings, r *Result) 
 				continue
 			}
 			var entry string
-			if entry, cause = program.Output(ctx, "doveadm", "user", "-u", "--", name); cause == nil {
+			if entry, cause = userdbEntry(ctx, name); cause == nil {
 				users = append(users, d.WithUser(entry))
 			}
 		}
@@ -38,4 +38,8 @@ func (h *Host) sampleUsers(ctx context.Context, d *dovecot.Settings, r *Result) 
 	}
 	r.failed(fmt.Errorf("the userdb %s can override paths, but %w", d.Lookups()[0], cause))
 	return []*dovecot.Settings{d}
+}
+
+func userdbEntry(ctx context.Context, name string) (string, error) {
+	return program.Output(ctx, "doveadm", "user", "-u", "--", name)
 }

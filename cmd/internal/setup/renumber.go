@@ -129,7 +129,9 @@ func (r *renumbering) checkReuse() error {
 	}
 	for name, addr := range r.moves {
 		own := name == r.host.name
-		if !own && addr == r.from || own && r.to != r.from && slices.ContainsFunc(taken, func(mon string) bool { return hostOf(mon) == addr }) {
+		getsOurs := !own && addr == r.from
+		takesAnothers := own && r.to != r.from && slices.ContainsFunc(taken, func(mon string) bool { return hostOf(mon) == addr })
+		if getsOurs || takesAnothers {
 			return fault.Usage.Errorf("%s=%s: the cluster knows another server at this address; move that server to an unused address first", name, addr)
 		}
 	}
@@ -307,14 +309,22 @@ func monitorAddrs(cm *objstore.Map) (addrs []string) {
 	return addrs
 }
 
+// requestsChange reports whether an option other than Addr differs from the host's state.
+func (m *machine) requestsChange(ctx context.Context) bool {
+	opt := m.opt
+	differs := func(value, table, key string) bool { return value != "" && value != m.host.settings.Get(table, key) }
+	disks := opt.Replace != "" || slices.ContainsFunc(opt.Disks, func(dir string) bool { return !joined(dir) })
+	mount := differs(opt.Mount, "mount", "mountpoint") || opt.Mount != "" && !enabled(ctx, mountService.unit())
+	bucket := opt.Restore || opt.Bucket != "" && differs(bucketPool+"="+opt.Bucket, "ship", "pool")
+	key := differs(opt.KeyFile, "mount", "key-file") || opt.Encrypt && differs("true", "mount", "encrypt")
+	backup := opt.Adopt || differs(opt.Backup, "backup", "to")
+	return disks || mount || bucket || key || backup
+}
+
 // followAddress handles setup on a server that has lost its address: --addr moves it, if nothing else is requested.
 func (m *machine) followAddress(ctx context.Context) error {
 	h, opt := m.host, m.opt
-	unchanged := func(value, table, key string) bool { return value == "" || value == h.settings.Get(table, key) }
-	if opt.Addr == "" || opt.Replace != "" || slices.ContainsFunc(opt.Disks, func(dir string) bool { return !joined(dir) }) ||
-		!unchanged(opt.Mount, "mount", "mountpoint") || opt.Mount != "" && !enabled(ctx, mountService.unit()) ||
-		opt.Restore || opt.Bucket != "" && !unchanged(bucketPool+"="+opt.Bucket, "ship", "pool") ||
-		opt.Encrypt && !unchanged("true", "mount", "encrypt") || !unchanged(opt.KeyFile, "mount", "key-file") || !unchanged(opt.Backup, "backup", "to") {
+	if opt.Addr == "" || m.requestsChange(ctx) {
 		return fault.Usage.Errorf("this host no longer has the address %s; run 'pillarbox host renumber %s=%s' first", h.daemonAddress(), h.joinedName(), cmp.Or(opt.Addr, "ADDRESS"))
 	}
 	moves, err := ParseMoves([]string{h.joinedName() + "=" + opt.Addr})

@@ -34,11 +34,19 @@ var (
 	}))
 )
 
+// ImportPrefix begins every ImportName.
+const ImportPrefix = ".pbimport-"
+
+// ImportName returns the temporary name under which an import writes a file.
+func ImportName(name string) string {
+	sum := sha256.Sum256([]byte(name))
+	return fmt.Sprintf("%s%x", ImportPrefix, sum[:8])
+}
+
 func hashedNames(names []string) map[string]bool {
 	hashed := map[string]bool{}
 	for _, name := range names {
-		sum := sha256.Sum256([]byte(name))
-		hashed[fmt.Sprintf(".pbimport-%x", sum[:8])] = true
+		hashed[ImportName(name)] = true
 	}
 	return hashed
 }
