@@ -2,9 +2,8 @@ package e2e
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
-
-	"golang.org/x/sync/errgroup"
 
 	"pillarbox/test/harness"
 )
@@ -19,12 +18,15 @@ func TestInboxWorksWhileLargeMailWaits(t *testing.T) {
 
 	b.s3.Freeze()
 	defer b.s3.Thaw()
-	var large errgroup.Group
-	letters := make([]letter, waiting)
+	type result struct {
+		letter letter
+		err    error
+	}
+	results := make(chan result, waiting)
 	pending := newSiteLedger() // the check below must not expect them
-	for i := range letters {
-		letters[i] = g.ledger.newLetter(largeLetter)
-		large.Go(func() error { return pending.send(g.ctx, g.servers["s1"].dovecot.lmtp, "LHLO", letters[i], user) })
+	for range waiting {
+		m := g.ledger.newLetter(largeLetter)
+		go func() { results <- result{m, pending.send(g.ctx, g.servers["s1"].dovecot.lmtp, "LHLO", m, user)} }()
 	}
 	harness.Eventually(t, "the large messages wait", func() bool {
 		files, err := filepath.Glob(home + "/Maildir/tmp/*")
@@ -35,11 +37,16 @@ func TestInboxWorksWhileLargeMailWaits(t *testing.T) {
 		g.deliver(s.name, largeUser, smallLetter)
 		ok(t, "reading the inbox on "+s.name, g.ledger.checkAccount(g.ctx, s.dovecot, user))
 	}
+	harness.Eventually(t, "all deliveries but one give up", func() bool { return len(results) >= waiting-1 })
 
 	b.s3.Thaw()
-	ok(t, "delivering the large messages", large.Wait())
-	for _, m := range letters {
-		g.ledger.expect(user, m, expectation{least: 1, most: 1})
+	for range waiting {
+		if r := <-results; r.err == nil {
+			g.ledger.expect(user, r.letter, expectation{least: 1, most: 1})
+		} else if !strings.Contains(r.err.Error(), "451 ") {
+			t.Errorf("a large message is not deferred: %v", r.err)
+		}
 	}
+	g.deliver("s1", user, largeLetter)
 	g.wantAllMail("after the outage")
 }

@@ -18,11 +18,16 @@ const externalTimeout = 2 * time.Minute
 // externalPools has the drivers that are open. The zero value is ready.
 type externalPools struct {
 	mu   simsync.Mutex // held while a pool is opened
-	byID map[int]pool.Store
+	byID map[int]*externalPool
+}
+
+type externalPool struct {
+	pool.Store
+	uploads breaker
 }
 
 // driver returns the driver of an external pool, and opens it on first use.
-func (s *Store) driver(ctx context.Context, p *objstore.Pool) (pool.Store, error) {
+func (s *Store) driver(ctx context.Context, p *objstore.Pool) (*externalPool, error) {
 	if s.cfg.OpenExternal == nil {
 		return nil, fmt.Errorf("external pool %q is not configured on this host; add --pool NAME=FILE: %w", p.Name, objstore.NotPermitted)
 	}
@@ -37,10 +42,10 @@ func (s *Store) driver(ctx context.Context, p *objstore.Pool) (pool.Store, error
 		return nil, fmt.Errorf("open pool %q: %w", p.Name, err)
 	}
 	if open.byID == nil {
-		open.byID = map[int]pool.Store{}
+		open.byID = map[int]*externalPool{}
 	}
-	open.byID[p.ID] = d
-	return d, nil
+	open.byID[p.ID] = &externalPool{Store: d}
+	return open.byID[p.ID], nil
 }
 
 func (s *Store) putExternal(ctx context.Context, p *objstore.Pool, id objstore.ChunkID, data []byte) error {
@@ -53,7 +58,7 @@ func (s *Store) putExternal(ctx context.Context, p *objstore.Pool, id objstore.C
 	}
 	ctx, cancel := context.WithTimeout(ctx, externalTimeout)
 	defer cancel()
-	if err := d.Put(ctx, pool.Name(id), data); err != nil {
+	if err := d.uploads.run(ctx, func(ctx context.Context) error { return d.Put(ctx, pool.Name(id), data) }); err != nil {
 		return fmt.Errorf("put chunk %v in pool %q: %w", id, p.Name, temporary(err))
 	}
 	return nil
