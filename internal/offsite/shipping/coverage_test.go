@@ -40,14 +40,14 @@ func TestCoverageScansRarely(t *testing.T) {
 		now.bytes = 3
 		want("the count is in progress", 1)
 		time.Sleep(time.Hour)
-		want("restore 3 files", 1)
+		want("would lack 3 files", 1)
 		now.bytes = 4
-		want("restore 3 files", 2)
+		want("would lack 3 files", 2)
 		now.bytes = 5
-		want("restore 4 files", 2) // during the pause
+		want("would lack 4 files", 2) // during the pause
 		time.Sleep(time.Hour)
 		failure = errors.New("disk error")
-		want("restore 4 files", 3)
+		want("would lack 4 files", 3)
 		want("disk error", 3)
 		now.bytes = 0
 		want("<nil>", 3)
