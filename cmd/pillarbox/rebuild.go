@@ -206,7 +206,7 @@ func rebuiltText(opt restore.Options, r restore.Result) string {
 			"Mount it with --encrypt, and start 'pillarbox ship --take-over-after 10min'. Give both: --key-file %s --pool %s\n",
 			r.FSID, r.Cluster, shellQuote(opt.KeyFile), shellQuote(r.Pool+"="+opt.From))
 	case opt.Cluster != nil:
-		return text + fmt.Sprintf("restored store %s into cluster %s, which now accepts mail.\nMount it with --key-file %s, and give it a new location for log shipping.\n", r.FSID, r.Cluster, shellQuote(opt.KeyFile))
+		return text + fmt.Sprintf("restored store %s into cluster %s, which now accepts mail.\nIf the mail is encrypted, mount it with --key-file %s. Any log shipping needs a new location.\n", r.FSID, r.Cluster, shellQuote(opt.KeyFile))
 	case opt.Dir == "" && backup:
 		return text + fmt.Sprintf("store %s of host %s: %s\n", r.FSID, r.Host, size)
 	case opt.Dir == "":

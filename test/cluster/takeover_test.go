@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -298,6 +299,29 @@ func TestEmptiedBucketStopsShipping(t *testing.T) {
 	r.run(r.with("restore", "--from", r.path("cloud.json"), "--data", r.path("restored"))...)
 	point, _ := r.up("restored", r.pool...)
 	r.sameText(point, files)
+}
+
+// TestShippingStartsAnewInEmptiedBucket follows the manual, which deletes the shipper's directory and meta/.
+func TestShippingStartsAnewInEmptiedBucket(t *testing.T) {
+	harness.Long(t)
+	r := newRestoreTest(oneOSDCluster(t))
+	r.asAdmin("pool", "create", "cloud", "--type", "s3", "--config", r.path("cloud.json"))
+	r.asAdmin("set", "shipped")
+	point, _ := r.mount("mx")
+	account, files := point+"/"+plainAccount, map[string]string{}
+	r.write(account, map[string]string{"large": oldText(1, 100_000), "small": oldText(2, 3000)}, files)
+	shipper := r.startCandidate(r.cluster, "copy")
+	r.shippedUntil(r.path("copy"), time.Now())
+	r.must(os.Rename(r.bucket+"/cloud", r.bucket+"/deleted"))
+	r.write(account, map[string]string{"later": oldText(3, 100_000)}, files)
+	r.awaitLogText(shipper, "nothing can be restored from this pool")
+
+	shipper.Kill()
+	r.must(errors.Join(os.RemoveAll(r.path("copy")), os.RemoveAll(r.bucket+"/cloud/meta")))
+	r.restart(shipper)
+	r.shippedUntil(r.path("copy"), time.Now())
+	r.run(r.with("restore", "--from", r.path("cloud.json"), "--account", plainAccount, "--to", r.path("account"))...)
+	r.sameText(r.path("account"), files)
 }
 
 // TestUIDListLeavesBucket keeps a UID list in the bucket for as long as nothing else ships it.

@@ -117,7 +117,7 @@ func (c *Cluster) checkPoolFiles() error {
 func (c *Cluster) checkEmpty(ctx context.Context, volumeDepth int) error {
 	switch cm := c.Map(); {
 	case cm.VolumeDepth != volumeDepth:
-		return fault.Foreign.Errorf("the cluster of %s has volume depth %d; create it with 'pillarbox init --volume-depth %d'", c.access.Conf, cm.VolumeDepth, volumeDepth)
+		return fault.Foreign.Errorf("the cluster of %s has volume depth %d; create it with 'pillarbox setup' or 'pillarbox init', and --volume-depth %d", c.access.Conf, cm.VolumeDepth, volumeDepth)
 	case len(cm.Servers()) == 0:
 		return fmt.Errorf("the cluster of %s has no OSDs; add all of them first", c.access.Conf)
 	}
