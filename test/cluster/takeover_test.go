@@ -134,8 +134,17 @@ func TestTakeOverFencesCluster(t *testing.T) {
 	mount.Kill()
 	r.stop(r.all[1])
 	c.asAdmin(slices.Concat(r.with("rescue"), r.pool, []string{r.path("osd.0")})...)
-	point, _ = c.mount("mx", access...)
+	point, mount = c.mount("mx", access...)
 	r.sameText(point, files)
+	r.sameText(point, accepted)
+
+	// The restored cluster has shipped nothing, and is rescued in turn.
+	c.stop(mount)
+	c.stop(c.all[1])
+	third := smallCluster(t, 1)
+	third.asAdmin(r.with("restore", "--take-over", "--from", r.path("cloud.json"))...)
+	third.asAdmin(slices.Concat(r.with("rescue"), r.pool, []string{c.path("osd.0")})...)
+	point, _ = third.mount("mx", access...)
 	r.sameText(point, accepted)
 }
 

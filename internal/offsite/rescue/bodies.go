@@ -51,7 +51,7 @@ func openBodies(ctx context.Context, own *disk, all []*disk, access stack.Option
 		}
 	}
 	access.Timeout = bodyTimeout
-	b.chunks, err = stack.OpenChunks(ctx, stack.Backend{Map: cm, Session: 1, OSDs: b, Pools: access.Pools.Opener(cm.FSID, layer.NewMetrics())}, access, nil)
+	b.chunks, err = stack.OpenChunks(ctx, stack.Backend{Map: cm, Session: readingSession(cm), OSDs: b, Pools: access.Pools.Opener(cm.FSID, layer.NewMetrics())}, access, nil)
 	return b, err
 }
 

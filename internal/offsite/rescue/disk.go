@@ -74,6 +74,9 @@ func (d *disk) ReadChunk(ctx context.Context, _ uint32, id objstore.ChunkID, off
 	return d.bodies.read(ctx, id, off, p)
 }
 
+// readingSession returns a session ID for a client that only reads disks. A restored or promoted cluster refuses low ones.
+func readingSession(cm *objstore.Map) uint64 { return max(1, cm.Site.FirstSession) }
+
 // A read-only store has no work for a client, and accepts none.
 
 func (*disk) Pending(context.Context, uint32) ([]objstore.VolumeID, error)   { return nil, nil }

@@ -105,7 +105,7 @@ func (d *Disks) open(ctx context.Context, disk *disk, access stack.Options, to *
 	for i := range local.Pools {
 		local.Pools[i].Outside = nil
 	}
-	if s.stack, err = stack.Open(ctx, stack.Backend{Map: local, Session: 1, OSDs: client.Embedded(disk)}, access); err != nil {
+	if s.stack, err = stack.Open(ctx, stack.Backend{Map: local, Session: readingSession(local), OSDs: client.Embedded(disk)}, access); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", disk.dir, err), disk.bodies.Close())
 	}
 	s.from, s.opt.Dir = Store{s.stack.FS, s.stack.Client}, fmt.Sprint("rescued-", s.cm.Epoch)
