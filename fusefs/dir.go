@@ -104,6 +104,7 @@ func (r *raw) Readlink(_ <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Statu
 
 // Link implements fuse.RawFileSystem.
 func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
+	defer r.writers.changeNames()()
 	c := objstore.Link{Ino: objstore.Ino(in.Oldnodeid), Parent: objstore.Ino(in.NodeId), Name: name}
 	if c.Ino.Volume() != c.Parent.Volume() {
 		copied, err := r.copyForLink(c)
@@ -136,6 +137,7 @@ func (r *raw) Unlink(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Sta
 	if r.events.repeated(in) != nil {
 		return fuse.OK
 	}
+	defer r.writers.changeNames()()
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	ctx, err := r.guardName(in.Pid, objstore.Ino(in.NodeId), name)
 	if err != nil {
@@ -161,6 +163,7 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 	if ev := r.events.repeated(&in.InHeader); ev != nil {
 		return r.renameAgain(ev)
 	}
+	defer r.writers.changeNames()()
 	defer r.dirs.change(in.NodeId, in.Newdir)()
 	if r.shared {
 		from, to := dirName{objstore.Ino(in.NodeId), oldName}, dirName{objstore.Ino(in.Newdir), newName}

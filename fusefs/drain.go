@@ -44,6 +44,13 @@ func (w *writers) closed(flags uint32, used bool) {
 	}
 }
 
+// changeNames counts a link, rename or unlink as a writer. Deliveries queue for their
+// directory's lock after the close, which on a slow store takes longer than deliveryTail.
+func (w *writers) changeNames() (done func()) {
+	w.opened(unix.O_WRONLY)
+	return func() { w.closed(unix.O_WRONLY, true) }
+}
+
 // drain marks the mount as draining, and reports whether all writers have finished.
 func (w *writers) drain() bool {
 	w.mu.Lock()
