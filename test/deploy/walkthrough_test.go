@@ -153,11 +153,10 @@ func (w *walkthrough) run(s *step) {
 		got = slowStep.ReplaceAllString(got, "$1")
 		got = commitSuffix.ReplaceAllString(got, "")
 	}
-	switch s.done = true; {
-	case stable(got) == stable(s.output):
+	switch s.done, s.changed = true, stable(got) != stable(s.output); {
 	case *updateWalkthroughs:
-		s.output, s.changed = got, true
-	default:
+		s.output = got
+	case s.changed:
 		w.t.Errorf("%s prints\n%s\nbut %s shows\n%s\nIf the change is intended, run `make walkthroughs`.", s.command, got, w.page, s.output)
 	}
 }
@@ -173,7 +172,7 @@ func (w *walkthrough) finish(elsewhere ...string) {
 	w.save()
 }
 
-// save writes the output that -update has changed. It keeps the changes of other tests to the same page.
+// save writes this test's output if -update has changed any. It keeps the changes of other tests to the same page.
 func (w *walkthrough) save() {
 	w.t.Helper()
 	if w.t.Failed() || !slices.ContainsFunc(w.steps, func(s *step) bool { return s.changed }) {
@@ -186,7 +185,7 @@ func (w *walkthrough) save() {
 	}
 	var page strings.Builder
 	for i, s := range current.steps {
-		if w.steps[i].changed {
+		if w.steps[i].done { // so that times and IDs agree between the steps
 			s.output = w.steps[i].output
 		}
 		page.WriteString(s.before + s.output)
