@@ -152,6 +152,9 @@ func DiscardMetadata(osdDir string, damage error) (string, error) {
 // DatabaseErr returns the failure of the open database, or nil.
 func (eng *Engine) DatabaseErr() error { return eng.db.Err() }
 
+// IsDatabaseFailure reports whether err wraps a result of DatabaseErr.
+func IsDatabaseFailure(err error) bool { return errors.As(err, new(*kvdb.Failure)) }
+
 // RepairHeaders rewrites damaged headers of log and chunk segments.
 func (eng *Engine) RepairHeaders(ctx context.Context) error {
 	return errors.Join(eng.wal.RepairHeaders(), eng.chunks.RepairHeaders(ctx))

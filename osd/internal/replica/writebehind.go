@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/internal/engine"
-	"pillarbox/osd/internal/kvdb"
 )
 
 // ApplyBatch executes changes that a client has made under its delegations, in order and in
@@ -45,7 +43,7 @@ func (g *Group) ApplyBatch(ctx context.Context, lease objstore.Lease, r objstore
 				m := list[len(out)]
 				r.Seq = m.Seq
 				outcome := g.applyOne(all, r, m)
-				if _, failed := errors.AsType[*kvdb.Failure](outcome.Err); failed {
+				if engine.IsDatabaseFailure(outcome.Err) {
 					return outcome.Err // an outcome is final, but the next leader can apply the change
 				}
 				out = append(out, outcome)
