@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"net/url"
@@ -72,7 +73,9 @@ func (p *Peer) configure(cfg *embed.Config) {
 	if p.Initial != "" {
 		cfg.InitialCluster, cfg.ClusterState = p.Initial, embed.ClusterStateFlagExisting
 	}
-	cfg.ForceNewCluster = p.Alone
+	if p.Alone { // see dropPeers
+		cfg.ForceNewCluster, cfg.SnapshotCount = true, 1
+	}
 	cfg.PeerTLSInfo = transport.TLSInfo{
 		CertFile: filepath.Join(p.TLS, pki.CertFile), KeyFile: filepath.Join(p.TLS, pki.KeyFile), TrustedCAFile: filepath.Join(p.TLS, pki.CAFile),
 		ClientCertAuth: true, SkipClientSANVerify: true, ServerName: pki.MonHost, AllowedHostnames: []string{pki.MonHost}, MinVersion: tls.VersionTLS13,
@@ -91,6 +94,22 @@ func BindAddr(addr string) string {
 		return addr
 	}
 	return net.JoinHostPort("0.0.0.0", port) // IPv6 as well, says package net
+}
+
+// dropPeers carries out Peer.Alone, and returns the settings for a normal start. It leaves a snapshot, so that etcd
+// never replays the addition of a former peer: it would dial that peer, and stop at the response that it was removed.
+func dropPeers(ctx context.Context, dir string, peer *Peer, log *slog.Logger) (*Peer, error) {
+	if peer == nil || !peer.Alone {
+		return peer, nil
+	}
+	e, err := startEtcd(ctx, &verifier{dir: dir, log: log, peers: true}, peer)
+	if err != nil {
+		return nil, err
+	}
+	e.Close()
+	next := *peer
+	next.Alone = false
+	return &next, nil
 }
 
 // startEtcd starts etcd and waits until it serves.

@@ -100,7 +100,11 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 		return nil, fmt.Errorf("open the monitor in %s: %w", opt.Dir, err)
 	}
 	files := &verifier{dir: opt.Dir, log: log, peers: opt.Peer != nil}
-	e, err := startEtcd(ctx, files, opt.Peer)
+	peer, err := dropPeers(ctx, opt.Dir, opt.Peer, log)
+	if err != nil {
+		return nil, err
+	}
+	e, err := startEtcd(ctx, files, peer)
 	if err != nil {
 		return nil, err
 	}
