@@ -74,6 +74,9 @@ func promoteCommand() *cli.Command {
 }
 
 func promotionText(p site.Promotion, began time.Time) (text string) {
+	if p.Unfenced {
+		return "This cluster accepts mail again. If a restored store exists, that store keeps the external pool, and may have newer mail; see 'pillarbox rescue'.\n"
+	}
 	for _, line := range p.Repairs {
 		text += terminal.Escape(line) + "\n"
 	}

@@ -126,7 +126,9 @@ func TestTakeOverFencesCluster(t *testing.T) {
 	r.wantRefusal("would delete its mail", "unset", "shipped")
 	r.wantRefusal("stop this cluster's shippers", "promote")
 	shipper.Kill()
-	r.asAdmin("promote", "--force")
+	if out := r.asAdmin("promote", "--force"); !strings.Contains(out, "may have newer mail") {
+		t.Errorf("promote does not mention the restored store: %s", out)
+	}
 	harness.Eventually(t, "the fence is lifted", func() bool { return deliver() == nil })
 	r.restart(shipper)
 	wantFence()
@@ -310,7 +312,7 @@ func TestEmptiedBucketStopsShipping(t *testing.T) {
 	r.sameText(point, files)
 }
 
-// TestShippingStartsAnewInEmptiedBucket follows the manual, which deletes the shipper's directory and meta/.
+// TestShippingStartsAnewInEmptiedBucket deletes the shipper's directory and meta/, as 'setup --adopt' does.
 func TestShippingStartsAnewInEmptiedBucket(t *testing.T) {
 	harness.Long(t)
 	r := newRestoreTest(oneOSDCluster(t))

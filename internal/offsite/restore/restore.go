@@ -110,7 +110,11 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 		r.result.Changes = changesOf(s.about, s.found == nil)
 	}
 	if opt.leavesOriginalWritable(s) {
-		opt.Log.Warn("the original store can still accept mail, which the restored one will lack; stop any surviving mail hosts, unless this is a drill")
+		warning := "the original store can still accept mail, which the restored one will lack; stop any surviving mail hosts"
+		if opt.Cluster == nil || !opt.Cluster.TakeOver {
+			warning += ", unless this is a drill"
+		}
+		opt.Log.Warn(warning)
 	}
 	switch {
 	case opt.Merge != nil:

@@ -76,8 +76,9 @@ func (c *Cluster) Demote(ctx context.Context, force bool, progress func(string))
 
 // Promotion is the result of Promote.
 type Promotion struct {
-	Planned bool `json:"planned"` // the cluster has all mail of the former primary
-	// CompleteUntil is set if it may not: all changes before this time are there.
+	Planned  bool `json:"planned"`            // the cluster has all mail of the former primary
+	Unfenced bool `json:"unfenced,omitempty"` // a restored store had taken over its external pool
+	// CompleteUntil is set if it may lack some: all changes before this time are there.
 	CompleteUntil time.Time `json:"complete_until,omitzero"`
 	MissingChunks int       `json:"missing_chunks"` // that one of the sites could not read
 	Repairs       []string  `json:"repairs,omitempty"`
@@ -90,7 +91,7 @@ func (c *Cluster) Promote(ctx context.Context, force bool, progress func(string)
 		return p, err
 	}
 	if s.Map.Site.Source == moncmd.SourceReplaced {
-		return Promotion{Planned: true}, c.advance(ctx, s.Map.Site, func(site *objstore.Site) {
+		return Promotion{Unfenced: true}, c.advance(ctx, s.Map.Site, func(site *objstore.Site) {
 			if site.Role, site.Source = objstore.SitePrimary, ""; site.Peer == s.Map.FSID {
 				site.Role, site.Peer = objstore.SiteAlone, ""
 			}
