@@ -174,7 +174,7 @@ var examples = map[string][]string{
 		"pillarbox scrub --resume 2",
 		"pillarbox scrub --data /var/lib/pillarbox/store",
 	},
-	"pillarbox verify": {"pillarbox verify --data /var/lib/pillarbox/store --key-file mail.keys --pool cloud=cloud.json cloud", "pillarbox verify --overwritten"},
+	"pillarbox verify": {"pillarbox verify --data /var/lib/pillarbox/store --key-file mail.keys --pool cloud=cloud.json cloud", "pillarbox verify --repair cloud", "pillarbox verify --overwritten"},
 	"pillarbox ship": {
 		"pillarbox set shipped",
 		"pillarbox ship --data /var/lib/pillarbox-copy --key-file mail.keys --pool cloud=cloud.json",

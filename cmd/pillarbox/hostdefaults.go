@@ -25,8 +25,8 @@ type hostDefault struct {
 
 // defaultArgs are used where the command line has no value. Empty ones are ignored.
 type defaultArgs struct {
-	operand, settings, keyFile, from, data string
-	pools                                  []string
+	operand, settings, keyFile, from, data, cacheDir string
+	pools                                            []string
 }
 
 // hostDefaults lists the commands by name. A command that destroys data or stops the
@@ -91,7 +91,7 @@ func meansHost(c *cli.Context) bool {
 }
 
 func (a defaultArgs) apply(c *cli.Context) (*cli.Context, error) {
-	for name, values := range map[string][]string{"settings": {a.settings}, "key-file": {a.keyFile}, "from": {a.from}, "data": {a.data}, "pool": a.pools} {
+	for name, values := range map[string][]string{"settings": {a.settings}, "key-file": {a.keyFile}, "from": {a.from}, "data": {a.data}, "cache-dir": {a.cacheDir}, "pool": a.pools} {
 		if c.IsSet(name) || slices.Contains(values, "") {
 			continue
 		}
@@ -116,7 +116,8 @@ func lacksFlag(names ...string) func(*cli.Context) bool {
 }
 
 func lacksPools(c *cli.Context) bool {
-	return c.NArg() == 1 && !c.IsSet("pool") && !c.Bool("overwritten")
+	lacksSource := c.Bool("repair") && lacksFlag("cache-dir", "from")(c)
+	return c.NArg() == 1 && !c.Bool("overwritten") && (!c.IsSet("pool") || lacksSource)
 }
 
 // lacksRestoreSource is false without PATH, because the admin must name the source of a new store.
@@ -152,8 +153,12 @@ func defaultKeysAndMount(c *cli.Context, h hostSettings) defaultArgs {
 	return defaultArgs{keyFile: h.value(mountTable, "key-file"), operand: when(isMountPoint(h.mountPoint()), h.mountPoint())}
 }
 
-func defaultPools(_ *cli.Context, h hostSettings) defaultArgs {
-	return defaultArgs{keyFile: h.value(mountTable, "key-file"), pools: h.values(mountTable, "pool")}
+func defaultPools(c *cli.Context, h hostSettings) defaultArgs {
+	args := defaultArgs{keyFile: h.value(mountTable, "key-file"), pools: h.values(mountTable, "pool")}
+	if c.Bool("repair") {
+		args.cacheDir, args.from = h.value(mountTable, "cache-dir"), h.value("backup", "to")
+	}
+	return args
 }
 
 func defaultBackupSource(_ *cli.Context, h hostSettings) defaultArgs {

@@ -40,7 +40,8 @@ func setupCommand() *cli.Command {
 			&cli.StringFlag{Name: "bucket", Usage: "keep the mail in the object storage that the pool `FILE` describes, with encryption, a disk cache and log shipping; give it on every server and mail host"},
 			&cli.BoolFlag{Name: "restore", Usage: "on a new server, bring back the lost store in --bucket, and take the bucket from its old machines for good"},
 			&cli.StringFlag{Name: "backup", Usage: "back up now and every night to `LOCATION`, an existing directory or a pool file; give it on one server"},
-			&cli.BoolFlag{Name: "adopt", Usage: "with --backup, continue the original's backups after a restore, or start over in an emptied location"},
+			&cli.BoolFlag{Name: "adopt", Usage: "with --backup, continue the original's backups after a restore, or start over in an emptied location; with --bucket, start log shipping again in an emptied bucket"},
+			&cli.BoolFlag{Name: "allow-uid-reuse", Usage: "with --restore, finish even if some accounts may reuse the IMAP UIDs of lost mail"},
 			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
 			&cli.IntFlag{Name: "volume-depth", Value: node.DefaultVolumeDepth, Usage: "for a new cluster: accounts are the directories `N` levels below the mount point"},
 			&cli.BoolFlag{Name: "force", Usage: "for a trial, accept disks that share a file system or are in memory; with --replace, give up the dead one of a single server's two disks; with --restore, take the bucket from a running store"},
@@ -82,7 +83,7 @@ func parseSetup(c *cli.Context) (setup.Options, error) {
 	opt := setup.Options{
 		Disks: c.StringSlice("disk"), Mount: c.String("mount"), Witness: c.Bool("witness"), Replace: c.String("replace"),
 		Encrypt: c.Bool("encrypt"), KeyFile: c.String("key-file"), Backup: c.String("backup"), Addr: c.String("addr"), Force: c.Bool("force"),
-		Bucket: c.String("bucket"), Restore: c.Bool("restore"), Adopt: c.Bool("adopt"),
+		Bucket: c.String("bucket"), Restore: c.Bool("restore"), Adopt: c.Bool("adopt"), AllowUIDReuse: c.Bool("allow-uid-reuse"),
 	}
 	if _, err := operands(c); err != nil {
 		return opt, err
@@ -92,8 +93,11 @@ func parseSetup(c *cli.Context) (setup.Options, error) {
 			return opt, usageError("--%s is empty", name)
 		}
 	}
-	if opt.Adopt && opt.Backup == "" {
-		return opt, usageError("--adopt needs --backup")
+	if opt.Adopt && opt.Backup == "" && opt.Bucket == "" {
+		return opt, usageError("--adopt needs --backup or --bucket")
+	}
+	if opt.AllowUIDReuse && !opt.Restore {
+		return opt, usageError("--allow-uid-reuse needs --restore")
 	}
 	if slices.Contains(opt.Disks, "") {
 		return opt, usageError("--disk is empty")
@@ -179,7 +183,7 @@ func unskippedError(plan *setup.Plan) error {
 	if plan.UnskippedAccounts == 0 {
 		return nil
 	}
-	return failure(exitFailure, "the server accepts mail, but the UIDs of some accounts are not skipped; start Dovecot and repeat this command, or repeat it with --force to leave them")
+	return failure(exitFailure, "the server accepts mail, but some users may not see new messages that reuse the UIDs of lost mail; start Dovecot and repeat this command, or add --allow-uid-reuse")
 }
 
 // restoredError fails a setup whose restore lacks something, or could not check everything.

@@ -14,8 +14,8 @@ import (
 )
 
 func runVerifyOverwritten(c *cli.Context) (err error) {
-	if c.Args().Present() || c.Bool("remove") {
-		return usageError("--overwritten checks the whole store and changes nothing; omit POOL and --remove")
+	if c.Args().Present() || c.Bool("remove") || c.Bool("repair") {
+		return usageError("--overwritten checks the whole store and changes nothing; omit POOL, --remove and --repair")
 	}
 	opt, err := storeOptions(c)
 	if err != nil {

@@ -50,6 +50,9 @@ var (
 	Drop    = Route[TreeRequest, Dropped]{endpoint{http.MethodPost, "/drop", maintenance}, 0}
 	Command = Route[CommandRequest, CommandResult]{endpoint{http.MethodPost, "/command", auditedByMonitor}, 5 * time.Second}
 
+	// RecheckDamage reads the bodies again that the mount has found damaged.
+	RecheckDamage = Route[None, None]{endpoint{http.MethodPost, "/recheck-damage", maintenance}, 0}
+
 	// Rewrapped responds once the shipped data needs only the newest master key.
 	Rewrapped = Route[None, None]{endpoint{http.MethodPost, "/rewrapped", maintenance}, 14 * time.Second}
 

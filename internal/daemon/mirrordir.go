@@ -59,6 +59,18 @@ func clearMirrorDir(path string) error {
 	return errors.Join(err, d.Unlock())
 }
 
+// ResetMirrorDir makes a stopped shipper upload everything again. It leaves any other directory unchanged.
+func ResetMirrorDir(path string) error {
+	if !datadir.IsMirror(path) {
+		return nil
+	}
+	d := &datadir.Dir{Path: path}
+	if err := d.Lock(); err != nil {
+		return err
+	}
+	return errors.Join(removeShipperFiles(d), d.Unlock())
+}
+
 func removeShipperFiles(d *datadir.Dir) error {
 	return d.Remove(ship.StateFile, ship.PosFile, ship.PartsDir, bookmarksFile, datadir.OSDDir)
 }

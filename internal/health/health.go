@@ -24,6 +24,9 @@ const IDsLow objstore.HealthCode = "IDS_LOW"
 // ClusterUnknown is the code of a report that covers a cluster's mount, but not the cluster.
 const ClusterUnknown objstore.HealthCode = "CLUSTER_UNKNOWN"
 
+// PoolUnknown is the code of a report on a cluster that lacks the state of its external pools.
+const PoolUnknown objstore.HealthCode = "POOL_UNKNOWN"
+
 type rule struct{ severity, summary string }
 
 var rules = map[objstore.HealthCode]rule{
@@ -31,6 +34,7 @@ var rules = map[objstore.HealthCode]rule{
 	objstore.CertEnding:        {mon.HealthWarn, "the mount's certificate is expiring and cannot be renewed"},
 	IDsLow:                     {mon.HealthWarn, "over half of a range of IDs is used"},
 	ClusterUnknown:             {mon.HealthWarn, "only this mount was checked; add --conf DIR with an admin's credentials to check the cluster"},
+	PoolUnknown:                {mon.HealthWarn, "the external pools were not checked"},
 	objstore.ImageFailed:       {mon.HealthErr, "block devices of images fail every request"},
 	objstore.KeyMissing:        {mon.HealthErr, "encrypted mail can be neither read nor delivered"},
 	objstore.PGAvailability:    {mon.HealthErr, "this host cannot reach all of the store"},

@@ -262,15 +262,19 @@ func (bs *Backups) Select(ctx context.Context, b *Backup, vols ...objstore.Volum
 	for _, p := range b.Catalog {
 		selected.Bytes -= p.Bytes
 	}
-	var entries []volumeEntry
+	var entries, page []volumeEntry
+	loaded := -1
 	for _, vol := range vols {
 		i, ok := b.findPage(pageNumber(vol))
 		if !ok { // the log may create it
 			continue
 		}
-		page, err := bs.page(ctx, b.Parts[i])
-		if err != nil {
-			return nil, err
+		if i != loaded {
+			next, err := bs.page(ctx, b.Parts[i])
+			if err != nil {
+				return nil, err
+			}
+			page, loaded = next, i
 		}
 		if e := findVolume(page, vol); e != nil {
 			entries = append(entries, *e)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"pillarbox/objstore"
@@ -22,6 +23,11 @@ func (s *Shipper) connect(ctx context.Context) error {
 	}
 	if err := s.own(ctx); err != nil {
 		return err
+	}
+	if s.opt.State.Epoch > 1 { // claim has read only this epoch's marker
+		if err := s.checkMark(ctx); err != nil {
+			return err
+		}
 	}
 	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
 	if s.copier == nil && s.opt.Chunks != nil && (s.copying() || err == nil && man.Copies != "") {
@@ -83,19 +89,23 @@ func (s *Shipper) claim(ctx context.Context) error {
 	return nil
 }
 
-var errMarkLost = fmt.Errorf("nothing can be restored from this pool; undelete its objects at the provider, or ship to a new pool: %w", objstore.Corrupt)
+var errMarkLost = fmt.Errorf("nothing can be restored from this pool; undelete its objects at the provider, or see \"The bucket has lost objects\" in the manual: %w", objstore.Corrupt)
 
 func markLost(epoch uint32) error {
 	return fmt.Errorf("the log shipping owner marker %s is missing: %w", ownerName(epoch), errMarkLost)
 }
 
-// checkMark notices an emptied bucket, in which uploads still succeed.
+// checkMark notices an emptied bucket, in which uploads still succeed. A restore also needs
+// the first epoch's marker, which a lifecycle rule deletes first.
 func (s *Shipper) checkMark(ctx context.Context) error {
-	_, err := getMark(ctx, s.opt.Store, s.opt.State.Epoch)
-	if errors.Is(err, objstore.NotFound) {
-		return markLost(s.opt.State.Epoch)
+	for _, epoch := range slices.Compact([]uint32{1, s.opt.State.Epoch}) {
+		if _, err := getMark(ctx, s.opt.Store, epoch); errors.Is(err, objstore.NotFound) {
+			return markLost(epoch)
+		} else if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // tryCreate finds out whether the store refuses to create what is there: not all that take such a

@@ -197,7 +197,7 @@ func TestRebuildRefusesOtherContents(t *testing.T) {
 	point, d = r.up("node", args...)
 	r.must(os.Chtimes(filepath.Join(point, name), time.Time{}, time.Unix(1, 0)))
 	r.stop(d)
-	r.refused(9, "their files differ from the shipped ones", append(from, "--backup", r.path("own"), "--dry-run")...)
+	r.refused(9, "their files have changed", append(from, "--backup", r.path("own"), "--dry-run")...)
 }
 
 func TestDryRunNeedsEveryPool(t *testing.T) {

@@ -108,6 +108,10 @@ func TestWalkthroughBucket(t *testing.T) {
 	s2.copySecrets(s1)
 	mail.deliverDuring(mx, func() { s2.refuses(newServer+withBucket+" --restore", "the store is still running") })
 	s1.awaitShipped()
+	s1.run("systemctl stop pillarbox-ship\n" + sendLate + `
+		while test -n "$(postqueue -j)"; do sleep 1; done
+		kill -STOP $(pidof qmgr)
+		` + sendLate)
 	s1.init.Kill()
 	s2.refuses(newServer+withBucket, withBucket+" --restore'")
 	w.follow("3. Bring a lost server back")
@@ -117,7 +121,31 @@ func TestWalkthroughBucket(t *testing.T) {
 	mail.deliverDuring(mx, func() {})
 	s2.expectLargeMailInBucket()
 	s2.awaitShipped()
+	s.returnOldServer(w)
 	w.finish()
+}
+
+const sendLate = `python3 -c 'import smtplib; smtplib.SMTP("127.0.0.1", local_hostname="test").sendmail("", "u0@example.org", "Subject: late\r\n\r\n")'`
+
+// returnOldServer boots s1, which has one late message in its store and one in its queue.
+func (s *site) returnOldServer(w *walkthrough) {
+	s1, s2 := s.hosts["s1"], s.hosts["s2"]
+	s2.run("postconf inet_interfaces=all; systemctl restart postfix@-")
+	s1.boot()
+	s.connect(s1)
+	s1.run("timeout 120 sh -c 'until pillarbox health | grep SITE_SUPERSEDED; do sleep 1; done'")
+	for _, step := range w.section("The old server returns") {
+		if step.command == "postqueue -p" {
+			harness.Eventually(s.t, "the queue is forwarded", func() bool { return s1.run("postqueue -j") == "" })
+		}
+		w.run(step)
+	}
+	s2.run(`python3 -c 'import imaplib
+imap = imaplib.IMAP4("127.0.0.1")
+imap.login("u0@example.org", "x")
+imap.select()
+found = imap.search(None, "SUBJECT late")[1][0].split()
+assert len(found) == 2, found'`)
 }
 
 // TestSetupAddsBucket adds a bucket to a plain server, which then grows, retires its shipper, and is restored onto one disk.
@@ -150,9 +178,9 @@ func TestSetupAddsBucket(t *testing.T) {
 	const restore = newServer + withBucket + " --restore"
 	s4.interrupt(restore, "start a monitor", "fencing the old store", "skip the UIDs")
 	s4.refuses(newServer+withBucket, "a restore on this host is unfinished")
-	s4.run("out=$(! " + restore + ` 2>&1); echo "$out"; echo "$out" | grep -q 'start Dovecot and repeat'`)
+	s4.run("out=$(! " + restore + ` --force 2>&1); echo "$out"; echo "$out" | grep -q 'start Dovecot and repeat'`)
 	s4.run(`out=$(! pillarbox doctor); echo "$out" | grep 'restore on this host is unfinished'`)
-	s4.run("rm -r " + dbox + "; " + restore)
+	s4.run(restore + " --allow-uid-reuse; rm -r " + dbox)
 	s4.run(backups + " --adopt; systemctl is-enabled pillarbox-backup.timer; pillarbox health")
 	s4.startMailServers()
 	mail.deliverDuring(s4, func() {})

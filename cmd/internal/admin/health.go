@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,8 +23,8 @@ func (s *Store) Overview(ctx context.Context) (*mon.Status, error) {
 	switch {
 	case err != nil || s.cluster == nil:
 	case s.process != nil:
-		s.addMountChecks(ctx, st)
-	case s.sel.Host != nil:
+		addMountChecks(ctx, st, s.process, "")
+	case s.sel.Host != nil && slices.ContainsFunc(st.Pools, func(p objstore.Pool) bool { return p.Outside != nil }):
 		s.addPoolChecks(ctx, st)
 	}
 	return st, err
@@ -31,24 +32,35 @@ func (s *Store) Overview(ctx context.Context) (*mon.Status, error) {
 
 // addPoolChecks adds the problems of external pools that this host's mount has met. No monitor knows them.
 func (s *Store) addPoolChecks(ctx context.Context, st *mon.Status) {
-	host, err := s.sel.Host()
-	if err != nil || host.Conf == "" || !host.HasPools { // a cluster's health needs no settings
-		return
+	switch dir, err := s.sel.poolMount(); {
+	case err != nil:
+		health.Raise(st, health.PoolUnknown.Errorf("cannot ask this host's mount: %w", err))
+	case dir != "":
+		addMountChecks(ctx, st, adminapi.In(dir), "POOL_")
 	}
-	dir, err := mountpoint.DirOf(host.Point)
-	if err != nil { // it is not mounted
-		return
+}
+
+// poolMount returns the directory of this host's cluster mount, or "" if the settings have none with external pools.
+func (sel Selector) poolMount() (string, error) {
+	host, err := sel.Host()
+	if err != nil || host.Conf == "" || host.Point == "" || !host.HasPools {
+		return "", err
 	}
-	own, err := adminapi.Health.Call(ctx, adminapi.In(dir), adminapi.None{})
-	if err != nil {
-		health.Raise(st, fmt.Errorf("the state of the external pools is unknown: %w", err))
-		return
+	return mountpoint.DirOf(host.Point)
+}
+
+// RecheckDamage lets the selected mount, or this host's, forget the damaged bodies that are intact again.
+func (sel Selector) RecheckDamage(ctx context.Context) (err error) {
+	var dir string
+	if sel.Point != "" {
+		dir, err = mountpoint.DirOf(sel.Point)
+	} else if sel.Host != nil {
+		dir, err = sel.poolMount()
 	}
-	for _, check := range own.Checks {
-		if strings.HasPrefix(check.Code, "POOL_") {
-			st.Add(check)
-		}
+	if dir != "" {
+		_, err = adminapi.RecheckDamage.Call(ctx, adminapi.In(dir), adminapi.None{})
 	}
+	return err
 }
 
 // Health is Overview. If the monitors keep their status from the mount's credentials, it
@@ -64,18 +76,21 @@ func (s *Store) Health(ctx context.Context) (*mon.Status, error) {
 	}
 	st = &mon.Status{FSID: cm.FSID, Epoch: cm.Epoch}
 	health.Raise(st, health.ClusterUnknown.Errorf("%w", refusal))
-	s.addMountChecks(ctx, st)
+	addMountChecks(ctx, st, s.process, "")
 	return st, nil
 }
 
-func (s *Store) addMountChecks(ctx context.Context, st *mon.Status) {
-	own, err := adminapi.Health.Call(ctx, s.process, adminapi.None{})
+// addMountChecks adds the problems of a mount whose codes have a prefix.
+func addMountChecks(ctx context.Context, st *mon.Status, mount adminapi.Target, prefix string) {
+	own, err := adminapi.Health.Call(ctx, mount, adminapi.None{})
 	if err != nil {
 		health.Raise(st, fmt.Errorf("the state of the mount is unknown: %w", err))
 		return
 	}
 	for _, check := range own.Checks {
-		st.Add(check)
+		if strings.HasPrefix(check.Code, prefix) {
+			st.Add(check)
+		}
 	}
 }
 

@@ -33,9 +33,12 @@ const (
 type bucket struct {
 	store        pool.Store
 	marked, ours bool // it belongs to a store; to this cluster
+	shipped      bool // it has the owner marker of log shipping
 	pool         string
 
 	create bool // the cluster lacks the pool
+	adopt  bool // it may have lost its markers
+	reship bool // log shipping starts from the beginning
 	assign bool // this run sends new mail there
 	held   bool // other hosts may lack the secret files, so this run must not change where or how mail is stored
 }
@@ -63,13 +66,19 @@ func (m *machine) findBucket(ctx context.Context) error {
 	if err := b.open(ctx, file, m.cm.FSID); err != nil {
 		return fmt.Errorf("cannot read the bucket of %s: %w", file, err)
 	}
-	switch known := poolAt(m.cm, place); {
+	known := poolAt(m.cm, place)
+	b.adopt = m.opt.Adopt && known != nil && !m.opt.Restore
+	switch {
 	case m.opt.Restore:
 		return nil
 	case b.marked && !b.ours:
 		return fault.Foreign.Errorf("the bucket of %s holds another store or its backups; for a new store, choose another prefix; if that store is lost, "+
 			"copy its key file to a new server, and run 'pillarbox setup --disk DIR --mount DIR --bucket %[1]s --restore'", file)
-	case b.ours && known != nil:
+	case b.adopt && (m.joining || !m.server):
+		return fault.Usage.Errorf("give --bucket with --adopt on a server that already belongs to the cluster")
+	case b.adopt && m.cm.Site.ReadOnly():
+		return fmt.Errorf("cannot adopt the bucket: %w", objstore.ErrReadOnlySite)
+	case b.adopt || b.ours && known != nil:
 		if b.pool = known.Name; receivesMail(m.cm, known.ID) {
 			return nil
 		}
@@ -164,13 +173,16 @@ func (m *machine) otherReaders(ctx context.Context) (names []string, _ error) {
 	clients, err := call(ctx, m.cluster, monop.ClientList, moncmd.None{})
 	for _, c := range clients {
 		mayRead := !c.Revoked && (c.Connected || c.Kind != mon.LibraryClient)
-		local := cmp.Or(c.Host, m.host.name) == m.host.name && m.host.holds(c.Name)
-		if mayRead && !local {
+		if mayRead && !m.host.runs(c) {
 			names = append(names, cmp.Or(c.Host, c.Name))
 		}
 	}
 	slices.Sort(names)
 	return slices.Compact(names), cmp.Or(hostErr, err)
+}
+
+func (h *host) runs(c mon.ClientInfo) bool {
+	return cmp.Or(c.Host, h.name) == h.name && h.holds(c.Name)
 }
 
 // chooseBucket tests the key and the provider, and gives the pool to this host's services.
@@ -201,16 +213,17 @@ func (m *machine) chooseBucket(ctx context.Context) error {
 	return m.chooseShipper(ctx)
 }
 
-// checkBucketKey finds a wrong key file before the token is used.
+// checkBucketKey finds a wrong key file before the token is used, and sets bucket.shipped.
 func (m *machine) checkBucketKey(ctx context.Context) error {
-	if !m.bucket.ours || m.newKey {
+	if !m.bucket.ours && !m.bucket.adopt || m.newKey {
 		return nil
 	}
 	keys, err := seal.ReadKeys(m.opt.KeyFile)
 	if err != nil {
 		return err
 	}
-	if _, err := ship.FindOwner(ctx, m.bucket.store, keys); err != nil && !errors.Is(err, objstore.NotFound) {
+	_, err = ship.FindOwner(ctx, m.bucket.store, keys)
+	if m.bucket.shipped = err == nil; err != nil && !errors.Is(err, objstore.NotFound) {
 		return fmt.Errorf("cannot read the bucket with the key file %s: %w", m.opt.KeyFile, err)
 	}
 	return nil

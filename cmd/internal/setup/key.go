@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"pillarbox/internal/accountkeys"
 	"pillarbox/mon"
 	"pillarbox/objstore/seal"
 )
@@ -86,6 +87,12 @@ func (m *machine) addKey() {
 	})
 }
 
+// warnOfKey is silent if this host's mount shows that a copy of the file was checked.
 func (p *Plan) warnOfKey(file string) {
+	if keys, err := seal.ReadKeys(file); err == nil {
+		if missing, err := accountkeys.Uncopied(p.host.settings.Get("mount", "mountpoint"), keys); err == nil && len(missing) == 0 {
+			return
+		}
+	}
 	p.warn("a restore needs " + file + "; keep a copy off site, and check it with 'pillarbox key check-copy'")
 }

@@ -76,6 +76,8 @@ func (p *Plan) adaptLayout(ctx context.Context) error {
 	hosts, _ := servers(cm)
 	manual := moncmd.Flag{Name: objstore.FlagManualFailover}
 	switch {
+	case len(hosts) == 1 && p.host.settings.Get("backup", "to") != "":
+		p.warn("mail stops while this server is down; add a second one")
 	case len(hosts) == 1:
 		p.warn("all mail is on one server; add a second one, and keep backups")
 	case len(hosts) == 2 && !hasWitness(cm):

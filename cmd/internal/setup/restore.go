@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path"
 	"sync"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
-	"pillarbox/objstore/ship"
 )
 
 // RestoreFile exists during a restore, which may be interrupted. It is empty, and its mtime is the start.
@@ -94,11 +92,7 @@ func (m *machine) checkSilent(ctx context.Context, host string) error {
 
 // lastUpload returns the time of the newest shipped object, by the provider's clock.
 func lastUpload(ctx context.Context, poolFile string) (last time.Time, _ error) {
-	_, open, err := shipping.OpenLocation(ctx, poolFile)
-	if err != nil {
-		return last, err
-	}
-	meta, err := open(ctx, path.Clean(ship.Prefix))
+	meta, err := openShipped(ctx, poolFile)
 	if err != nil {
 		return last, err
 	}
@@ -169,8 +163,7 @@ func (m *machine) skipUIDs(ctx context.Context) error {
 
 // endRestore leaves the restore unfinished while accounts need skipUIDs, so that doctor reminds the admin.
 func (m *machine) endRestore(context.Context) error {
-	givenUp := m.opt.Force && m.lost == nil // in the first run, the flag has other purposes
-	if m.UnskippedAccounts > 0 && !givenUp {
+	if m.UnskippedAccounts > 0 && !m.opt.AllowUIDReuse {
 		return nil
 	}
 	m.UnskippedAccounts = 0

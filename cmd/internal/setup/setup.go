@@ -21,20 +21,21 @@ const maxSkew = 2 * time.Second
 
 // Options describe what a machine is to run. Paths are absolute and resolved.
 type Options struct {
-	Token       *pki.Token // to join with
-	Disks       []string
-	Witness     bool
-	Mount       string
-	KeyFile     string
-	Encrypt     bool   // choose KeyFile if it is empty, and create it for a new store
-	Backup      string // a directory or a pool file for nightly backups
-	Bucket      string // a pool file for the mail and the shipped log
-	Restore     bool   // create the cluster from the store in Bucket
-	Addr        string
-	VolumeDepth int    // 0 if not given
-	Replace     string // a host or an OSD
-	Adopt       bool   // as in the backup command
-	Force       bool   // accept disks that are unfit for production, give up the dead one of two disks, and restore a running store
+	Token         *pki.Token // to join with
+	Disks         []string
+	Witness       bool
+	Mount         string
+	KeyFile       string
+	Encrypt       bool   // choose KeyFile if it is empty, and create it for a new store
+	Backup        string // a directory or a pool file for nightly backups
+	Bucket        string // a pool file for the mail and the shipped log
+	Restore       bool   // create the cluster from the store in Bucket
+	Addr          string
+	VolumeDepth   int    // 0 if not given
+	Replace       string // a host or an OSD
+	Adopt         bool   // as in the backup command; also accept an emptied Bucket
+	AllowUIDReuse bool   // end a restore although some accounts may reuse UIDs
+	Force         bool   // accept disks that are unfit for production, give up the dead one of two disks, and restore a running store
 }
 
 // machine plans the set-up of this host.
@@ -70,7 +71,7 @@ func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 		}
 		for _, stage := range []action{
 			m.awaitJoins, m.findStore, m.checkRestore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.findBrokenPair, m.chooseAddresses, m.checkPorts,
-			m.findBucket, m.chooseKey, m.findLostStore, m.chooseBucket, m.chooseMount, m.chooseBackup,
+			m.findBucket, m.chooseKey, m.findLostStore, m.chooseBucket, m.chooseReshipping, m.chooseMount, m.chooseBackup,
 		} {
 			if err := stage(ctx); err != nil {
 				return err

@@ -60,7 +60,7 @@ func (m *machine) startShipper(ctx context.Context) error {
 // awaitFirstCopy takes long for an existing store, or if the active shipper has died.
 func (m *machine) awaitFirstCopy(ctx context.Context) error {
 	unit, since := shipService.unit(), time.Now()
-	if m.old.machine == "" { // or the last report may be from the replaced server
+	if m.old.machine == "" && !m.bucket.adopt { // or the last report may be from the replaced server, or about lost objects
 		since = since.Add(-usualLag)
 	}
 	return m.awaitShipped(ctx, since, func() (string, error) {

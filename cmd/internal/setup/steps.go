@@ -29,6 +29,7 @@ func (m *machine) addSteps(ctx context.Context) {
 		m.add("check that all mail is available", m.old.checkQuorum)
 	}
 	m.addCache()
+	m.addAdoption()
 	if !m.founding { // before the settings of a running mount name it
 		m.addPool()
 	}

@@ -1,9 +1,10 @@
 // Package verify checks that an external pool holds every body and all shipped
-// data of a store, and finds orphaned objects. It also finds files with overwritten bodies.
+// data of a store, finds orphaned objects, and uploads lost bodies again. It also finds files with overwritten bodies.
 package verify
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -20,20 +21,39 @@ const minOrphanAge = 7 * 24 * time.Hour
 
 // Options configure Run.
 type Options struct {
-	Pool    string
-	KeyFile string
-	Remove  bool // delete old orphaned objects; only in a stopped store
-	Damaged func(path string, offset uint64, err error)
+	Pool     string
+	KeyFile  string
+	Remove   bool     // delete old orphaned objects; only in a stopped store
+	Repair   *Sources // nil only checks
+	Damaged  func(Damage)
+	Progress func(chunks int)
+}
+
+// Damage is a part of a file that cannot be read.
+type Damage struct {
+	Path   string `json:"path"`
+	Offset uint64 `json:"offset"`
+	Error  string `json:"error"`
 }
 
 // Report is the result of Run.
 type Report struct {
-	Chunks, Bad, Orphans int
-	Bytes                uint64
+	Chunks   int       `json:"chunks"`
+	Bytes    uint64    `json:"bytes"`
+	Bad      int       `json:"bad_chunks"` // after any repair
+	Orphans  int       `json:"orphaned_objects"`
+	Repaired *Repaired `json:"repaired,omitempty"`
 
-	Compared    bool  // the shipped data was compared with the store
-	ShippedKeys int   // in the shipped data
-	ShippedErr  error // why the shipped data is unreadable or differs
+	Compared    bool  `json:"shipped_compared"` // the shipped data was compared with the store
+	ShippedKeys int   `json:"shipped_keys"`     // in the shipped data
+	ShippedErr  error `json:"-"`                // why the shipped data is unreadable or differs
+}
+
+// fileExtent is an extent in the pool.
+type fileExtent struct {
+	objstore.Extent
+	ino  objstore.Ino
+	path string
 }
 
 type verifier struct {
@@ -43,6 +63,8 @@ type verifier struct {
 	pool       *objstore.Pool
 	referenced map[string]bool // object names
 	shipped    *ship.Found     // set with Compared
+	repairer   *repairer       // set with Options.Repair
+	unrepaired []fileExtent
 }
 
 // Run reads every body that the store has in an external pool.
@@ -51,15 +73,24 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	if v.pool == nil || v.pool.Outside == nil {
 		return nil, fault.Usage.Errorf("there is no external pool %q", opt.Pool)
 	}
-	if err := v.walk(ctx, v.file); err != nil {
-		return nil, err
-	}
 	open := s.OpenPool
 	if s.Local != nil {
 		open = s.Local.OpenPool
 	}
 	store, err := open(ctx, v.pool)
 	if err != nil {
+		return nil, err
+	}
+	if opt.Repair != nil {
+		if v.repairer, err = newRepairer(ctx, s, store, opt); err != nil {
+			return nil, err
+		}
+		v.Repaired = &v.repairer.Repaired
+	}
+	if err := v.walk(ctx, v.file); err != nil {
+		return nil, err
+	}
+	if err := v.repairPending(ctx); err != nil {
 		return nil, err
 	}
 	if err := s.Client.EmptyOutside(ctx); err != nil {
@@ -95,15 +126,51 @@ func (v *verifier) file(ctx context.Context, ino objstore.Ino, path string) erro
 			v.referenced[pool.Name(e.Chunk)] = true
 			v.Chunks++
 			v.Bytes += uint64(e.Len)
-			if err := v.s.Store.ReadChunk(ctx, e.Chunk, e.ChunkOff, make([]byte, e.Len)); err != nil {
-				if v.deleted(err) || v.moved(ctx, ino, e) {
-					return nil
-				}
-				v.Bad++
-				v.opt.Damaged(path, e.Off, err)
+			v.opt.Progress(v.Chunks)
+			if err := v.check(ctx, fileExtent{e, ino, path}, v.repairer != nil); err != nil {
+				return err
 			}
 		}
 	}
+	if len(v.unrepaired) < repairBatch {
+		return nil
+	}
+	if err := v.repairPending(ctx); err != nil {
+		return errors.New(err.Error()) // the walk would take a wrapped NotFound for a deleted file
+	}
+	return nil
+}
+
+// check reads an extent. It reports damage, or queues it for a repair.
+func (v *verifier) check(ctx context.Context, e fileExtent, repair bool) error {
+	switch err := v.s.Store.ReadChunk(ctx, e.Chunk, e.ChunkOff, make([]byte, e.Len)); {
+	case err == nil || v.deleted(err):
+	case ctx.Err() != nil || errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.NotPermitted): // proves no damage
+		return fmt.Errorf("cannot check %s: %w", e.path, err)
+	case v.moved(ctx, e.ino, e.Extent):
+	case repair && !errors.Is(err, objstore.NoKey):
+		v.unrepaired = append(v.unrepaired, e)
+	default:
+		v.Bad++
+		v.opt.Damaged(Damage{e.path, e.Off, err.Error()})
+	}
+	return nil
+}
+
+// repairPending repairs the queued extents, and reads them again.
+func (v *verifier) repairPending(ctx context.Context) error {
+	if len(v.unrepaired) == 0 {
+		return nil
+	}
+	if err := v.repairer.repair(ctx, v.unrepaired); err != nil {
+		return fmt.Errorf("repair pool %s: %w", v.pool.Name, err)
+	}
+	for _, e := range v.unrepaired {
+		if err := v.check(ctx, e, false); err != nil {
+			return err
+		}
+	}
+	v.unrepaired = nil
 	return nil
 }
 

@@ -36,9 +36,9 @@ type visitor func(context.Context, shipping.Viewer, []objstore.VolumeID, progres
 type driver struct {
 	opt      Options
 	keys     *seal.MasterKeys
-	survey   *ship.Survey // of shipped data
-	fallback *fallback    // may be nil
-	staged   bool         // the new store holds bodies of external pools that await upload
+	survey   *ship.Survey  // of shipped data
+	fallback *ship.Backups // may be nil
+	staged   bool          // the new store holds bodies of external pools that await upload
 	listings listings
 
 	mu         sync.Mutex // guards the following during a visit

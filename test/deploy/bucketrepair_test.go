@@ -1,0 +1,71 @@
+package deploy
+
+import (
+	"strings"
+	"testing"
+
+	"pillarbox/internal/offsite/shipping"
+	"pillarbox/objstore/pool"
+	"pillarbox/test/harness"
+)
+
+// deliverLarge stores a message of 100 kB with a fixed name in the INBOX of u9, whom the ledger does not know.
+func (h *host) deliverLarge(name string) (path string) {
+	path = "/mail/example.org/u9/Maildir/cur/" + name + ":2,"
+	h.run("mkdir -p /mail/example.org/u9/Maildir/cur; head -c 75000 /dev/urandom | base64 >" + path + "; sync " + path)
+	return path
+}
+
+func emptyBucket(h *host, s3 *harness.S3Server) {
+	t := h.t
+	h.write("/root/direct.json", strings.ReplaceAll(h.run("cat "+poolFile), "10.77.0.1:9000", s3.Addr))
+	bucket, _, err := shipping.OpenLocation(t.Context(), h.path("/root/direct.json"))
+	must(t, err)
+	var names []string
+	must(t, pool.Each(t.Context(), bucket, func(o pool.Object) error { names = append(names, o.Name); return nil }))
+	must(t, bucket.Delete(t.Context(), names))
+}
+
+func TestWalkthroughBucketRepair(t *testing.T) {
+	harness.Long(t)
+	s3 := harness.MinIO(t)
+	s, mail := newBucketSite(t, s3, "s1", "mx1", "s2"), &ledger{}
+	s1, mx, s2 := s.hosts["s1"], s.hosts["mx1"], s.hosts["s2"]
+	w := openWalkthrough(t, "bucket-repair.md", s.hosts)
+	s1.run("mkdir /backup; " + newServer + withBucket + " --backup /backup")
+	mx.copySecrets(s1)
+	s2.copySecrets(s1)
+	mx.run("pillarbox setup --mount /mail --join " + s1.token() + withBucket)
+	mx.startMailServers()
+	mail.deliverDuring(mx, func() {})
+	s1.run("systemctl start pillarbox-backup")
+	lost := mx.deliverLarge("1798711200.M1P1.mx1")
+	mx.run("pillarbox cache drop /mail")
+	mx.deliverLarge("1798714800.M2P1.mx1")
+	s1.deliverLarge("1798718400.M3P1.s1")
+	s1.awaitShipped()
+
+	emptyBucket(s1, s3)
+	mx.run("if cat /mail/example.org/u0/Maildir/*/* " + lost + " >/dev/null; then false; fi; pillarbox health | grep POOL_DAMAGED")
+	mx.run("echo a change >/mail/example.org/u9/note")
+	s1.run("timeout 120 sh -c 'until journalctl -u pillarbox-ship | grep \"nothing can be restored\"; do sleep 1; done'")
+	s1.refuses("pillarbox setup"+withBucket, "has lost its owner marker")
+	mx.refuses("pillarbox setup --adopt"+withBucket, "on a server")
+	for _, repair := range w.section("1. Upload the bodies again") {
+		repair.fails = true
+		w.run(repair)
+	}
+	w.follow("2. Remove the messages that have no copy", "3. Start log shipping again", "How you know that it worked")
+	mail.deliverDuring(mx, func() {})
+	if out := s1.run("pillarbox setup --dry-run --adopt" + withBucket); strings.Contains(out, "delete") {
+		t.Errorf("--adopt would delete an intact log:\n%s", out)
+	}
+	s1.run("systemctl stop pillarbox-mount; pillarbox health | grep POOL_UNKNOWN")
+
+	s1.awaitShipped()
+	s1.init.Kill()
+	s2.run(newServer + withBucket + " --restore --force; test $(cat /mail/example.org/u9/Maildir/cur/* | base64 -d | wc -c) = 150000")
+	s2.startMailServers()
+	mail.check(s2)
+	w.finish()
+}

@@ -1,0 +1,82 @@
+package outside
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"pillarbox/test/harness"
+	"pillarbox/test/provider"
+)
+
+// repair runs verify --repair on the stopped store, and checks its counts and its exit code.
+func (h *host) repair(fromCache, fromBackups, remaining int, sources ...string) {
+	h.Helper()
+	var r struct {
+		Damaged  []struct{ Path string }
+		Repaired struct {
+			Cache   int `json:"from_cache"`
+			Backups int `json:"from_backups"`
+		}
+	}
+	var stderr strings.Builder
+	verify := exec.Command(harness.Binary(h), slices.Concat([]string{"verify", "cloud", "--repair", "--format", "json", "--data", h.node.Data}, h.access, sources)...)
+	verify.Stderr = &stderr
+	out, err := verify.Output()
+	if json.Unmarshal(out, &r) != nil || (err == nil) != (remaining == 0) ||
+		r.Repaired.Cache != fromCache || r.Repaired.Backups != fromBackups || len(r.Damaged) != remaining {
+		h.Fatalf("verify --repair %v: %v\n%s%s", sources, err, out, &stderr)
+	}
+}
+
+func TestRepairOfLostBodies(t *testing.T) {
+	settings, _ := provider.Pillarbox(t)
+	cache, rotten, backups := t.TempDir(), t.TempDir(), t.TempDir()
+	h := newHost(t, "s3", settings, "--cache-dir", cache, "--cache-free", "1MiB")
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	mail, random := map[string][]byte{}, harness.Rand(t)
+	deliver := func(user string) {
+		name, body := filepath.Join(h.maildir(user), "new", "m"), message(random, 300_000)
+		h.write(name, body)
+		mail[strings.TrimPrefix(name, h.node.Mount)] = body
+	}
+	deliver("alice")
+	deliver("bob")
+	h.run("backup", "--to", backups, "--data", h.node.Data, "--key-file", h.access[1])
+	deliver("carol")
+	h.shipped()
+	h.node.Term()
+
+	bodies := h.bodies()
+	names := slices.Sorted(maps.Keys(bodies))
+	altered := slices.Clone(bodies[names[0]])
+	altered[len(altered)-1]++
+	must(h.pool.Put(t.Context(), names[0], altered))
+	must(h.pool.Delete(t.Context(), names[1:]))
+	must(os.CopyFS(rotten, os.DirFS(cache)))
+	files, err := filepath.Glob(rotten + "/*/*/*")
+	must(err)
+	for _, name := range files {
+		must(os.Truncate(name, 1000))
+	}
+
+	h.repair(0, 0, 3, "--cache-dir", rotten)
+	h.repair(0, 2, 1, "--cache-dir", rotten, "--from", backups)
+	h.repair(1, 0, 0, "--cache-dir", cache, "--from", backups)
+	if !maps.EqualFunc(h.bodies(), bodies, slices.Equal) {
+		t.Error("the repaired objects differ from the original ones")
+	}
+	h.node.Restart()
+	h.awaitHealth("HEALTH_OK")
+	h.same(mail)
+}
