@@ -81,7 +81,7 @@ func runVerify(c *cli.Context, name string) (err error) {
 			if c.String("format") == "json" {
 				r.Damaged = append(r.Damaged, d)
 			} else {
-				fmt.Fprintf(c.App.Writer, "%s: at %d: %s\n", terminal.Quote(d.Path), d.Offset, terminal.Escape(d.Error))
+				fmt.Fprintf(c.App.Writer, "%s%s: at %d: %d bytes: %s\n", when(d.InTrash, "(trash) "), terminal.Quote(d.Path), d.Offset, d.Length, terminal.Escape(d.Error))
 			}
 		},
 	})
@@ -93,8 +93,8 @@ func runVerify(c *cli.Context, name string) (err error) {
 		return err
 	}
 	if s.Local == nil {
-		if err := selector(c).RecheckDamage(c.Context); err != nil {
-			warningLog(c).Warn("this host's mount may still report repaired files as damaged", "err", err)
+		if err := selector(c).ReportVerified(c.Context, r.ForHealth); err != nil {
+			warningLog(c).Warn("cannot update the health of this host's mount", "err", err)
 		}
 	}
 	if r.Bad > 0 {

@@ -28,7 +28,7 @@ var unaudited = map[string]string{
 	"WasRestored": "readOnly",
 
 	"Drop": "maintenance", "Warmup": "maintenance", "Convert": "maintenance", "Backup": "maintenance",
-	"Scrub": "maintenance", "Rewrapped": "maintenance", "TrackDevice": "maintenance", "RecheckDamage": "maintenance",
+	"Scrub": "maintenance", "Rewrapped": "maintenance", "TrackDevice": "maintenance", "Verified": "maintenance",
 
 	"RefreshAncestors": "maintenance", // the monitors record the rule that follows
 }

@@ -15,6 +15,7 @@ import (
 	"pillarbox/internal/poolmove"
 	"pillarbox/mon"
 	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
 	"pillarbox/osd"
 )
 
@@ -50,8 +51,8 @@ var (
 	Drop    = Route[TreeRequest, Dropped]{endpoint{http.MethodPost, "/drop", maintenance}, 0}
 	Command = Route[CommandRequest, CommandResult]{endpoint{http.MethodPost, "/command", auditedByMonitor}, 5 * time.Second}
 
-	// RecheckDamage reads the bodies again that the mount has found damaged.
-	RecheckDamage = Route[None, None]{endpoint{http.MethodPost, "/recheck-damage", maintenance}, 0}
+	// Verified gives the mount the result of a check of a whole external pool, for its health report.
+	Verified = Route[PoolDamage, None]{endpoint{http.MethodPost, "/verified", maintenance}, HealthTimeout}
 
 	// Rewrapped responds once the shipped data needs only the newest master key.
 	Rewrapped = Route[None, None]{endpoint{http.MethodPost, "/rewrapped", maintenance}, 14 * time.Second}
@@ -118,6 +119,15 @@ type WarmupLine struct {
 	Done   bool
 	Error  string
 }
+
+// PoolDamage lists the damaged chunks of an external pool, or the first MaxPoolDamage.
+type PoolDamage struct {
+	Pool  int
+	Reads []seal.FailedRead
+}
+
+// MaxPoolDamage limits the size of a request.
+const MaxPoolDamage = 500
 
 // Dropped counts what was evicted from the caches.
 type Dropped struct {

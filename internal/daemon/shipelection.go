@@ -38,6 +38,7 @@ var (
 	shipperLock = locks.Lock{Owner: locks.Owner{ID: 1}, Write: true, Start: shipperLockByte, End: shipperLockByte}
 
 	errOtherShipper = errors.New("another host ships the log, or did so recently")
+	errLogRemains   = errors.New("nothing can be restored from this pool, which has lost a part of the shipped log; see \"The bucket has lost objects\" in the manual")
 	errLockLost     = errors.New("this host lost contact with the cluster")
 )
 
@@ -169,7 +170,7 @@ func (c *candidate) prepare(ctx context.Context) (download bool, _ error) {
 	}
 	owner, err := ship.FindOwner(ctx, c.store, keys)
 	if errors.Is(err, objstore.NotFound) {
-		return false, nil
+		return false, c.checkNoRemains(ctx)
 	} else if err != nil {
 		return false, err
 	}
@@ -191,6 +192,15 @@ func (c *candidate) prepare(ctx context.Context) (download bool, _ error) {
 	}
 	c.opt.Log.Info("repeating the first upload, which another shipper has not finished", "host", owner.Host)
 	return false, restartShipping(ctx, c.opt, owner)
+}
+
+// checkNoRemains fails if a pool without an owner has parts of an earlier log, whose names a new log would reuse.
+func (c *candidate) checkNoRemains(ctx context.Context) error {
+	shipped, err := shipping.OpenShipped(ctx, c.opt.Pools[c.opt.Pool])
+	if err != nil {
+		return err
+	}
+	return pool.Each(ctx, shipped, func(pool.Object) error { return errLogRemains })
 }
 
 // checkSuccession fails unless this host may fence the owner of the pool's newest epoch.

@@ -22,19 +22,19 @@ func (s *Store) CheckCopy(ctx context.Context, id objstore.ChunkID, stored []byt
 	return nil
 }
 
-// Recheck reads the Damaged chunks from their pools again, and forgets those that are now intact.
-func (s *Store) Recheck(ctx context.Context) error {
-	defer s.failed.save()
-	for _, id := range s.Damaged(ctx) {
-		stored, err := ReadStored(func(off uint32, p []byte) error { return s.Base.ReadChunk(ctx, id, off, p) })
-		if err == nil {
-			err = s.CheckCopy(ctx, id, stored)
-		}
-		if err == nil {
-			s.failed.forget(id)
-		} else if !errors.Is(err, objstore.Corrupt) && !objstore.Gone(err) {
-			return err
+// SetFailedReads replaces a pool's part of the list behind Damaged with the result of a complete check.
+func (s *Store) SetFailedReads(pool int, reads []FailedRead) {
+	f := &s.failed
+	defer f.save()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id := range f.offsets {
+		if !id.Resident() && id.Pool() == pool {
+			delete(f.offsets, id)
 		}
 	}
-	return nil
+	for _, r := range reads {
+		f.put(r)
+	}
+	f.dirty = true
 }

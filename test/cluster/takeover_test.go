@@ -328,6 +328,9 @@ func TestShippingStartsAnewInEmptiedBucket(t *testing.T) {
 	r.awaitLogText(shipper, "nothing can be restored from this pool")
 
 	shipper.Kill()
+	other := r.startCandidate(r.cluster, "other")
+	r.awaitLogText(other, "has lost a part of the shipped log")
+	other.Kill()
 	r.must(errors.Join(os.RemoveAll(r.path("copy")), os.RemoveAll(r.bucket+"/cloud/meta")))
 	r.restart(shipper)
 	r.shippedUntil(r.path("copy"), time.Now())

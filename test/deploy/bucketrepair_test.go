@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -15,6 +16,20 @@ func (h *host) deliverLarge(name string) (path string) {
 	h.run("mkdir -p /mail/example.org/u9/Maildir/cur; head -c 75000 /dev/urandom | base64 >" + path + "; sync " + path)
 	return path
 }
+
+const mdboxUser = `echo u8@example.org::5000:5000::/mail/example.org/u8::userdb_mail=mdbox:~/mdbox >/etc/dovecot/mdbox
+	sed -i '1i userdb {\ndriver = passwd-file\nargs = /etc/dovecot/mdbox\n}' /etc/dovecot/dovecot.conf; systemctl restart dovecot`
+
+func (h *host) saveToMdbox(subject string, size int) {
+	h.run(fmt.Sprintf("{ echo Subject: %s; echo; head -c %d /dev/urandom | base64; echo end-%[1]s; } | doveadm save -u u8@example.org", subject, size))
+}
+
+const checkMdbox = `python3 -c 'import imaplib
+imap = imaplib.IMAP4("127.0.0.1")
+imap.login("u8@example.org", "x")
+imap.select()
+found = [(part[0].split()[2], part[1].split()[1], part[1].split()[-1]) for part in imap.fetch("1:*", "(UID BODY.PEEK[])")[1] if isinstance(part, tuple)]
+assert found == [(b"1", b"old", b"end-old"), (b"3", b"small", b"end-small")], found'`
 
 func emptyBucket(h *host, s3 *harness.S3Server) {
 	t := h.t
@@ -38,7 +53,13 @@ func TestWalkthroughBucketRepair(t *testing.T) {
 	mx.run("pillarbox setup --mount /mail --join " + s1.token() + withBucket)
 	mx.startMailServers()
 	mail.deliverDuring(mx, func() {})
+	s1.startMailServers()
+	s1.run(mdboxUser)
+	s1.saveToMdbox("old", 75000)
 	s1.run("systemctl start pillarbox-backup")
+	s1.saveToMdbox("lost", 75000)
+	s1.saveToMdbox("small", 1000)
+	s1.run("rm " + s1.deliverLarge("1798707600.M0P1.s1") + "; pillarbox cache drop /mail")
 	lost := mx.deliverLarge("1798711200.M1P1.mx1")
 	mx.run("pillarbox cache drop /mail")
 	mx.deliverLarge("1798714800.M2P1.mx1")
@@ -55,7 +76,11 @@ func TestWalkthroughBucketRepair(t *testing.T) {
 		repair.fails = true
 		w.run(repair)
 	}
-	w.follow("2. Remove the messages that have no copy", "3. Start log shipping again", "How you know that it worked")
+	s1.run("pillarbox health detail | grep M1P1")
+	w.follow("2. Remove the messages that have no copy", "mdbox")
+	s1.run(checkMdbox)
+	s1.refuses("pillarbox setup"+withBucket, "add --adopt")
+	w.follow("3. Start log shipping again", "How you know that it worked")
 	mail.deliverDuring(mx, func() {})
 	if out := s1.run("pillarbox setup --dry-run --adopt" + withBucket); strings.Contains(out, "delete") {
 		t.Errorf("--adopt would delete an intact log:\n%s", out)
@@ -64,7 +89,7 @@ func TestWalkthroughBucketRepair(t *testing.T) {
 
 	s1.awaitShipped()
 	s1.init.Kill()
-	s2.run(newServer + withBucket + " --restore --force; test $(cat /mail/example.org/u9/Maildir/cur/* | base64 -d | wc -c) = 150000")
+	s2.run(newServer + withBucket + " --restore --force --allow-uid-reuse; test $(cat /mail/example.org/u9/Maildir/cur/* | base64 -d | wc -c) = 150000")
 	s2.startMailServers()
 	mail.check(s2)
 	w.finish()

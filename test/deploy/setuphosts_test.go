@@ -36,8 +36,8 @@ func TestWalkthroughAddresses(t *testing.T) {
 		for i, h := range []*host{s1, s2, witness, mx} {
 			h.setAddress(fmt.Sprint("192.0.2.", 11+i))
 		}
-		s2.run("systemctl restart --no-block pillarbox-mon pillarbox-osd@disk0") // they fail, as after a reboot
 		s2.refuses("pillarbox host renumber s1=192.0.2.11", "add s2=ADDRESS")
+		s2.run("systemctl restart --no-block pillarbox-mon pillarbox-osd@disk0") // they fail, as after a reboot
 		renumber := w.section("The whole site")[0].command
 		w.follow("The whole site")
 		s2.run(renumber)

@@ -47,8 +47,8 @@ var (
 	// varying matches the output that differs between correct runs.
 	varying = regexp.MustCompile(strings.Join([]string{
 		printedTime.String(), `\d{4}-\d\d-\d\d [\d:]{8}`, `\d{8}T\d{6}Z\.\d+`, // times
-		`\b(\d+m)?[\d.]+ ?(m?s|([KMGT]i)?B)\b`,                                                                 // durations and sizes
-		`\b[0-9a-f]{8,}(-[0-9a-f]+)*\b`, `@if\d+ +`, `\.M\d+P\d+`, `epoch \d+`, `\d+\.V\w+M\d+`, `chunk \d\S+`, // IDs
+		`\b(\d+m)?[\d.]+ ?(m?s|([KMGT]i)?B)\b`, `at \d+:|\d+ bytes`, // durations and sizes
+		`\d+\.V\w+M\d+`, `\b[0-9a-f]{8,}(-[0-9a-f]+)*\b`, `@if\d+ +`, `\.M\d+P\d+`, `epoch \d+`, `chunk \d\S+`, // IDs
 		`namespaces: \d+`, `HEALTH_OK|HEALTH_WARN, only because data is moving`,
 	}, "|"))
 )

@@ -49,8 +49,8 @@ func (sel Selector) poolMount() (string, error) {
 	return mountpoint.DirOf(host.Point)
 }
 
-// RecheckDamage lets the selected mount, or this host's, forget the damaged bodies that are intact again.
-func (sel Selector) RecheckDamage(ctx context.Context) (err error) {
+// ReportVerified updates the health of the selected mount, or of this host's.
+func (sel Selector) ReportVerified(ctx context.Context, damage adminapi.PoolDamage) (err error) {
 	var dir string
 	if sel.Point != "" {
 		dir, err = mountpoint.DirOf(sel.Point)
@@ -58,7 +58,7 @@ func (sel Selector) RecheckDamage(ctx context.Context) (err error) {
 		dir, err = sel.poolMount()
 	}
 	if dir != "" {
-		_, err = adminapi.RecheckDamage.Call(ctx, adminapi.In(dir), adminapi.None{})
+		_, err = adminapi.Verified.Call(ctx, adminapi.In(dir), damage)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -215,7 +216,9 @@ func (h *Host) checkRedundancy(_ context.Context, r *Result) {
 			h.checkHostNames(s.status, r)
 			h.checkReplicaDisks(s.status, r)
 			checkSpareSpace(s.status, r)
-			s.checkWitnessTier(r)
+			if s.status.Shipping == nil || h.shipsWithoutPacking() {
+				s.checkWitnessTier(r)
+			}
 		}
 	}
 }
@@ -280,9 +283,14 @@ func (s store) hasWitness() bool {
 	return slices.ContainsFunc(s.status.OSDs, func(o mon.OSDStatus) bool { return o.Witness && o.In })
 }
 
+// shipsWithoutPacking reports whether this host has a shipper that leaves small messages on the OSDs.
+func (h *Host) shipsWithoutPacking() bool {
+	return slices.ContainsFunc(h.services, func(s *service) bool { return s.Table == "ship" && cmp.Or(s.get("pack-after"), "off") == "off" })
+}
+
 func (s store) checkWitnessTier(r *Result) {
 	if s.hasWitness() && s.tier.Nearest().Off() {
-		r.advise("Run 'pillarbox tier set MOUNTPOINT data 1d'. Log shipping then needs --ship-bodies on.",
+		r.advise("Run 'pillarbox tier set MOUNTPOINT data 1d'. With log shipping, set pack-after in [ship] instead.",
 			"The store has no tier rule, so the witness keeps all small messages and can fill up.")
 	}
 }

@@ -28,7 +28,10 @@ func (m *mount) adminServer() *adminapi.Server {
 	adminapi.Where.Serve(s, m.locate)
 	adminapi.Warmup.Serve(s, m.warmup)
 	adminapi.Drop.Serve(s, m.drop)
-	adminapi.RecheckDamage.Serve(s, func(ctx context.Context, _ none) (none, error) { return none{}, m.Store.Store.Recheck(ctx) })
+	adminapi.Verified.Serve(s, func(_ context.Context, d adminapi.PoolDamage) (none, error) {
+		m.Store.Store.SetFailedReads(d.Pool, d.Reads)
+		return none{}, nil
+	})
 	adminapi.ServeProfile(s, m.profile)
 	adminapi.Audit.Serve(s, func(ctx context.Context, r adminapi.AuditRequest) (none, error) {
 		m.audit(ctx, r)

@@ -41,7 +41,7 @@ func (m *machine) checkPorts(ctx context.Context) error {
 		}
 		for _, o := range m.cm.OSDs {
 			if o.Up && !accepts(ctx, o.Addr) {
-				return fmt.Errorf("this host cannot connect to osd.%d at %s; check the name and the firewall", o.ID, o.Addr)
+				return fmt.Errorf("this host cannot connect to osd.%d at %s; check that %s is running, and check the name and the firewall", o.ID, o.Addr, o.Host)
 			}
 		}
 		_, err := monrpc.Preflight(monrpc.WithHostClaim(ctx, m.claim), *m.opt.Token, m.ports)

@@ -4,43 +4,69 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/daemon"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/mon"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
-	"pillarbox/objstore/ship"
 )
 
-const deleteBatch = 1000
+const (
+	deleteBatch    = 1000
+	disconnectTime = 10 * time.Second // until the monitors list a stopped shipper as disconnected
+)
 
 // chooseReshipping decides to start log shipping again in a bucket from which nothing can be restored.
 func (m *machine) chooseReshipping(ctx context.Context) error {
 	b := &m.bucket
-	if b.reship = b.adopt && !b.shipped && m.host.settings.Get("ship", "ship") == b.pool; !b.reship {
+	inUse := b.ours || b.adopt
+	if !inUse || b.shipped || m.joining || !m.server || m.host.settings.Get("ship", "ship") != b.pool {
 		return nil
 	}
-	clients, err := call(ctx, m.cluster, monop.ClientList, moncmd.None{})
-	if err != nil {
-		return err
+	if !b.adopt {
+		return m.checkNeverShipped(ctx)
 	}
-	var others []string
-	for _, c := range clients { // one of them could take over, and wait for the lost objects
-		if c.Connected && (c.Kind == mon.ShipperClient || c.Kind == mon.CandidateClient) && !m.host.runs(c) {
-			others = append(others, cmp.Or(c.Host, c.Name))
+	b.reship = true
+	m.warn("this gives up the shipped history, even if the provider can still undelete it")
+	for began := time.Now(); ; {
+		others, err := m.otherShippers(ctx)
+		if err != nil || len(others) == 0 {
+			return err
+		}
+		if time.Since(began) > disconnectTime { // one of them could take over, and wait for the lost objects
+			return fault.Usage.Errorf("first run 'systemctl stop pillarbox-ship' on %s; start it again after this command", strings.Join(others, ", "))
+		}
+		if err := wait.Sleep(ctx, time.Second); err != nil {
+			return err
 		}
 	}
-	if slices.Sort(others); len(others) > 0 {
-		return fault.Usage.Errorf("first run 'systemctl stop pillarbox-ship' on %s; start it again after this command", strings.Join(slices.Compact(others), ", "))
+}
+
+// checkNeverShipped tells an interrupted first run from a bucket that has lost its log.
+func (m *machine) checkNeverShipped(ctx context.Context) error {
+	st, err := call(ctx, m.cluster, monop.Status, moncmd.None{})
+	if err == nil && st.Shipping != nil && !st.Shipping.AsOf.IsZero() {
+		return fault.Damaged.Errorf("the bucket of %s has lost the shipped log; undelete its objects, or add --adopt; see \"The bucket has lost objects\" in the manual", m.opt.Bucket)
 	}
-	m.warn("this gives up the shipped history, even if the provider can still undelete it")
-	return nil
+	return err
+}
+
+func (m *machine) otherShippers(ctx context.Context) (hosts []string, _ error) {
+	clients, err := call(ctx, m.cluster, monop.ClientList, moncmd.None{})
+	for _, c := range clients {
+		if c.Connected && (c.Kind == mon.ShipperClient || c.Kind == mon.CandidateClient) && !m.host.runs(c) {
+			hosts = append(hosts, cmp.Or(c.Host, c.Name))
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts), err
 }
 
 // addAdoption precedes the starts of the mount and the shipper.
@@ -63,7 +89,7 @@ func (m *machine) discardShipped(ctx context.Context) error {
 	if err := daemon.ResetMirrorDir(m.host.settings.Get("ship", "data")); err != nil {
 		return err
 	}
-	meta, err := openShipped(ctx, m.opt.Bucket)
+	meta, err := shipping.OpenShipped(ctx, m.opt.Bucket)
 	if err != nil {
 		return err
 	}
@@ -78,13 +104,4 @@ func (m *machine) discardShipped(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// openShipped opens the part of a bucket that log shipping writes.
-func openShipped(ctx context.Context, poolFile string) (pool.Store, error) {
-	_, open, err := shipping.OpenLocation(ctx, poolFile)
-	if err != nil {
-		return nil, err
-	}
-	return open(ctx, path.Clean(ship.Prefix))
 }

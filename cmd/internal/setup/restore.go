@@ -92,7 +92,7 @@ func (m *machine) checkSilent(ctx context.Context, host string) error {
 
 // lastUpload returns the time of the newest shipped object, by the provider's clock.
 func lastUpload(ctx context.Context, poolFile string) (last time.Time, _ error) {
-	meta, err := openShipped(ctx, poolFile)
+	meta, err := shipping.OpenShipped(ctx, poolFile)
 	if err != nil {
 		return last, err
 	}

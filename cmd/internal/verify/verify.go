@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"pillarbox/cmd/internal/node"
+	"pillarbox/internal/adminapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
+	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
 )
 
@@ -31,9 +33,11 @@ type Options struct {
 
 // Damage is a part of a file that cannot be read.
 type Damage struct {
-	Path   string `json:"path"`
-	Offset uint64 `json:"offset"`
-	Error  string `json:"error"`
+	Path    string `json:"path"`
+	InTrash bool   `json:"in_trash"`
+	Offset  uint64 `json:"offset"`
+	Length  uint32 `json:"length"`
+	Error   string `json:"error"`
 }
 
 // Report is the result of Run.
@@ -43,6 +47,8 @@ type Report struct {
 	Bad      int       `json:"bad_chunks"` // after any repair
 	Orphans  int       `json:"orphaned_objects"`
 	Repaired *Repaired `json:"repaired,omitempty"`
+
+	ForHealth adminapi.PoolDamage `json:"-"`
 
 	Compared    bool  `json:"shipped_compared"` // the shipped data was compared with the store
 	ShippedKeys int   `json:"shipped_keys"`     // in the shipped data
@@ -65,6 +71,7 @@ type verifier struct {
 	shipped    *ship.Found     // set with Compared
 	repairer   *repairer       // set with Options.Repair
 	unrepaired []fileExtent
+	trashed    trashIndex
 }
 
 // Run reads every body that the store has in an external pool.
@@ -73,6 +80,7 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	if v.pool == nil || v.pool.Outside == nil {
 		return nil, fault.Usage.Errorf("there is no external pool %q", opt.Pool)
 	}
+	v.ForHealth.Pool = v.pool.ID
 	open := s.OpenPool
 	if s.Local != nil {
 		open = s.Local.OpenPool
@@ -151,10 +159,21 @@ func (v *verifier) check(ctx context.Context, e fileExtent, repair bool) error {
 	case repair && !errors.Is(err, objstore.NoKey):
 		v.unrepaired = append(v.unrepaired, e)
 	default:
-		v.Bad++
-		v.opt.Damaged(Damage{e.path, e.Off, err.Error()})
+		v.report(ctx, e, err)
 	}
 	return nil
+}
+
+func (v *verifier) report(ctx context.Context, e fileExtent, cause error) {
+	v.Bad++
+	if reads := &v.ForHealth.Reads; errors.Is(cause, objstore.Corrupt) && len(*reads) < adminapi.MaxPoolDamage {
+		*reads = append(*reads, seal.FailedRead{Chunk: e.Chunk, Offset: e.ChunkOff})
+	}
+	d := Damage{Path: e.path, Offset: e.Off, Length: e.Len, Error: cause.Error()}
+	if path, ok := v.trashed.formerPath(ctx, v.s, e.ino); ok {
+		d.Path, d.InTrash = path, true
+	}
+	v.opt.Damaged(d)
 }
 
 // repairPending repairs the queued extents, and reads them again.

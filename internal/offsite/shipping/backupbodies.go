@@ -18,7 +18,7 @@ type LostBodies map[objstore.ChunkID][]chunkUse
 
 // Add records an extent of a file.
 func (l LostBodies) Add(file *objstore.Attr, e objstore.Extent) {
-	l[e.Chunk] = append(l[e.Chunk], useOf(file, e))
+	l[e.Chunk] = append(l[e.Chunk], chunkUse{file: file.Ino, size: file.Size, atime: file.Atime, mtime: file.Mtime, extent: e})
 }
 
 // BodySearch finds lost chunks in backups.
@@ -56,7 +56,7 @@ func (s BodySearch) Run(ctx context.Context, lost LostBodies, take func(ship.Len
 
 // match returns the lost chunks that a backup can supply. An equal ID does
 // not prove equal contents: a store that was started from a copy of its directory
-// reuses IDs. The backup must also have an unchanged file that uses the chunk.
+// reuses IDs. The backup must also have a file that uses the chunk, and that is unchanged or has only grown.
 func (s BodySearch) match(ctx context.Context, t time.Time, lost LostBodies) (ship.Lengths, error) {
 	backup, err := s.Backups.Get(ctx, t)
 	if err == nil {
@@ -108,23 +108,23 @@ func (l LostBodies) Volumes() (vols []objstore.VolumeID) {
 
 // chunkUse is an extent, together with the version of its file.
 type chunkUse struct {
-	file             objstore.Ino
-	chunk            objstore.ChunkID
-	off, size        uint64
-	chunkOff, length uint32
-	mtime            int64
+	file         objstore.Ino
+	size         uint64
+	atime, mtime int64
+	extent       objstore.Extent
 }
 
-func useOf(file *objstore.Attr, e objstore.Extent) chunkUse {
-	return chunkUse{file: file.Ino, chunk: e.Chunk, off: e.Off, size: file.Size, chunkOff: e.ChunkOff, length: e.Len, mtime: file.Mtime}
-}
-
-// existsIn reports whether the file has the same extent and version in another state.
+// existsIn reports whether an earlier state has the same extent in the same file.
 func (u chunkUse) existsIn(v volume.View) bool {
-	file, err := volume.GetAttr(v, u.file)
-	if err != nil {
+	old, err := volume.GetAttr(v, u.file)
+	unchanged := old.Size == u.size && old.Mtime == u.mtime
+	appended := old.Size < u.size && old.Atime == u.atime // reads leave the atime at the nanosecond of creation
+	if err != nil || !unchanged && !appended {
 		return false
 	}
-	extents, err := volume.Extents(v, u.file, u.off, uint64(u.length))
-	return err == nil && slices.ContainsFunc(extents, func(e objstore.Extent) bool { return useOf(&file, e) == u })
+	want := u.extent
+	extents, err := volume.Extents(v, u.file, want.Off, uint64(want.Len))
+	return err == nil && slices.ContainsFunc(extents, func(e objstore.Extent) bool {
+		return e.Chunk == want.Chunk && e.Off == want.Off && e.ChunkOff == want.ChunkOff && e.Len == want.Len
+	})
 }

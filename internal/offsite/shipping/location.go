@@ -53,6 +53,15 @@ func OpenLocation(ctx context.Context, location string) (pool.Store, Opener, err
 	return openDirectory(path)
 }
 
+// OpenShipped opens the part of an external pool that log shipping writes.
+func OpenShipped(ctx context.Context, poolFile string) (pool.Store, error) {
+	_, open, err := OpenLocation(ctx, poolFile)
+	if err != nil {
+		return nil, err
+	}
+	return open(ctx, strings.TrimSuffix(ship.Prefix, "/"))
+}
+
 // openBucket reads the configuration file only once, because it may be a pipe.
 func openBucket(ctx context.Context, path string, at time.Time) (pool.Store, Opener, error) {
 	l, err := poolconf.Load(path)
