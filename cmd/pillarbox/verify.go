@@ -92,8 +92,8 @@ func runVerify(c *cli.Context, name string) (err error) {
 	if err := showText(c, r, verifySummary(r.Report)); err != nil {
 		return err
 	}
-	if s.Local == nil {
-		if err := selector(c).ReportVerified(c.Context, r.ForHealth); err != nil {
+	if s.Local == nil && r.ForHealth != nil {
+		if err := selector(c).ReportVerified(c.Context, *r.ForHealth); err != nil {
 			warningLog(c).Warn("cannot update the health of this host's mount", "err", err)
 		}
 	}

@@ -299,17 +299,23 @@ func TestEmptiedBucketStopsShipping(t *testing.T) {
 	r.shippedUntil(r.path("node"), time.Now())
 	meta := r.bucket + "/cloud/meta"
 	r.must(os.Rename(meta, meta+".deleted"))
-	r.write(r.point, map[string]string{sealedAccount + "/4": "the upload succeeds"}, files)
-	harness.Eventually(t, "health reports the loss", func() bool {
-		out, err := r.try("health", "detail", r.point)
-		return strings.Contains(fmt.Sprint(out, err), "nothing can be restored from this pool")
-	})
+	wantLoss := func(point string) {
+		r.write(point, map[string]string{sealedAccount + "/4": "the upload succeeds"}, files)
+		harness.Eventually(t, "health reports the loss", func() bool {
+			out, err := r.try("health", "detail", point)
+			return strings.Contains(fmt.Sprint(out, err), "nothing can be restored from this pool")
+		})
+	}
+	wantLoss(r.point)
 	r.must(exec.CommandContext(t.Context(), "cp", "-rlnT", meta+".deleted", meta).Run())
 	r.shippedUntil(r.path("node"), time.Now())
 	r.stop(node)
 	r.run(r.with("restore", "--from", r.path("cloud.json"), "--data", r.path("restored"))...)
 	point, _ := r.up("restored", r.pool...)
 	r.sameText(point, files)
+
+	r.must(os.Remove(meta + "/owner-00000001")) // the restored store owns the second epoch
+	wantLoss(point)
 }
 
 // TestShippingStartsAnewInEmptiedBucket deletes the shipper's directory and meta/, as 'setup --adopt' does.

@@ -80,3 +80,23 @@ func TestRepairOfLostBodies(t *testing.T) {
 	h.awaitHealth("HEALTH_OK")
 	h.same(mail)
 }
+
+func TestVerifyReportsNoDamageWithoutAccess(t *testing.T) {
+	settings, _ := provider.Pillarbox(t)
+	h := newHost(t, "s3", settings, "--ship", "off")
+	h.write(filepath.Join(h.maildir("alice"), "new", "m"), message(harness.Rand(t), 300_000))
+	harness.Eventually(t, "the body is uploaded", func() bool { return len(h.bodies()) == 1 })
+	h.node.Term()
+	text, err := os.ReadFile(h.config)
+	if err == nil {
+		err = os.WriteFile(h.config, []byte(strings.ReplaceAll(string(text), settings["secret_key"], "wrong")), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	verify := exec.Command(harness.Binary(t), append([]string{"verify", "cloud", "--data", h.node.Data}, h.access...)...)
+	out, _ := verify.CombinedOutput()
+	if verify.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), "cannot check") || strings.Contains(string(out), ": at 0") {
+		t.Errorf("verify: %v\n%s", verify.ProcessState, out)
+	}
+}

@@ -216,7 +216,7 @@ func (h *Host) checkRedundancy(_ context.Context, r *Result) {
 			h.checkHostNames(s.status, r)
 			h.checkReplicaDisks(s.status, r)
 			checkSpareSpace(s.status, r)
-			if s.status.Shipping == nil || h.shipsWithoutPacking() {
+			if !h.mayPack(s) {
 				s.checkWitnessTier(r)
 			}
 		}
@@ -283,9 +283,12 @@ func (s store) hasWitness() bool {
 	return slices.ContainsFunc(s.status.OSDs, func(o mon.OSDStatus) bool { return o.Witness && o.In })
 }
 
-// shipsWithoutPacking reports whether this host has a shipper that leaves small messages on the OSDs.
-func (h *Host) shipsWithoutPacking() bool {
-	return slices.ContainsFunc(h.services, func(s *service) bool { return s.Table == "ship" && cmp.Or(s.get("pack-after"), "off") == "off" })
+// mayPack reports whether a shipper may move small messages off the OSDs. Only its own host knows for certain.
+func (h *Host) mayPack(s store) bool {
+	neverPacks := func(unit *service) bool {
+		return unit.Table == "ship" && cmp.Or(unit.get("pack-after"), "off") == "off"
+	}
+	return s.status.Shipping != nil && !slices.ContainsFunc(h.services, neverPacks)
 }
 
 func (s store) checkWitnessTier(r *Result) {

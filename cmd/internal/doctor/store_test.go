@@ -59,3 +59,14 @@ func TestBackupJobLeavesWithItsHost(t *testing.T) {
 		}
 	}
 }
+
+func TestPackingReplacesTierRule(t *testing.T) {
+	osds := []mon.OSDStatus{{OSDInfo: objstore.OSDInfo{Witness: true, In: true}}}
+	s := store{status: &mon.Status{OSDs: osds, Shipping: &mon.ShippingStatus{}}}
+	for packAfter, want := range map[string]bool{"30d": true, "off": false, "": false} {
+		h := &Host{services: []*service{{Table: "ship", Settings: map[string][]string{"pack-after": {packAfter}}}}}
+		if got := h.mayPack(s); got != want {
+			t.Errorf("with pack-after %q: %v", packAfter, got)
+		}
+	}
+}

@@ -67,7 +67,8 @@ func (m *machine) findBucket(ctx context.Context) error {
 		return fmt.Errorf("cannot read the bucket of %s: %w", file, err)
 	}
 	known := poolAt(m.cm, place)
-	b.adopt = m.opt.Adopt && known != nil && !m.opt.Restore
+	adoptsBucket := m.opt.Adopt && m.opt.Backup == "" && !m.opt.Restore
+	b.adopt = adoptsBucket && known != nil
 	switch {
 	case m.opt.Restore:
 		return nil

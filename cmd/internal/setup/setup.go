@@ -33,7 +33,7 @@ type Options struct {
 	Addr          string
 	VolumeDepth   int    // 0 if not given
 	Replace       string // a host or an OSD
-	Adopt         bool   // as in the backup command; also accept an emptied Bucket
+	Adopt         bool   // as in the backup command; without Backup, accept an emptied Bucket
 	AllowUIDReuse bool   // end a restore although some accounts may reuse UIDs
 	Force         bool   // accept disks that are unfit for production, give up the dead one of two disks, and restore a running store
 }

@@ -48,7 +48,7 @@ type Report struct {
 	Orphans  int       `json:"orphaned_objects"`
 	Repaired *Repaired `json:"repaired,omitempty"`
 
-	ForHealth adminapi.PoolDamage `json:"-"`
+	ForHealth *adminapi.PoolDamage `json:"-"` // nil if a chunk could not be checked, as without its key
 
 	Compared    bool  `json:"shipped_compared"` // the shipped data was compared with the store
 	ShippedKeys int   `json:"shipped_keys"`     // in the shipped data
@@ -80,7 +80,7 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	if v.pool == nil || v.pool.Outside == nil {
 		return nil, fault.Usage.Errorf("there is no external pool %q", opt.Pool)
 	}
-	v.ForHealth.Pool = v.pool.ID
+	v.ForHealth = &adminapi.PoolDamage{Pool: v.pool.ID}
 	open := s.OpenPool
 	if s.Local != nil {
 		open = s.Local.OpenPool
@@ -113,13 +113,13 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	return &v.Report, v.orphans(ctx, store)
 }
 
-// moved reports that an extent was rewritten during the scan of a cluster.
+// moved reports that an extent was rewritten or deleted during the scan of a cluster.
 func (v *verifier) moved(ctx context.Context, ino objstore.Ino, e objstore.Extent) bool {
 	if v.s.Local != nil {
 		return false
 	}
 	now, err := v.s.Store.Extents(ctx, ino, e.Off, uint64(e.Len))
-	return err == nil && !slices.ContainsFunc(now, func(n objstore.Extent) bool { return n.Chunk == e.Chunk })
+	return objstore.Gone(err) || err == nil && !slices.ContainsFunc(now, func(n objstore.Extent) bool { return n.Chunk == e.Chunk })
 }
 
 func (v *verifier) file(ctx context.Context, ino objstore.Ino, path string) error {
@@ -166,8 +166,11 @@ func (v *verifier) check(ctx context.Context, e fileExtent, repair bool) error {
 
 func (v *verifier) report(ctx context.Context, e fileExtent, cause error) {
 	v.Bad++
-	if reads := &v.ForHealth.Reads; errors.Is(cause, objstore.Corrupt) && len(*reads) < adminapi.MaxPoolDamage {
-		*reads = append(*reads, seal.FailedRead{Chunk: e.Chunk, Offset: e.ChunkOff})
+	if !errors.Is(cause, objstore.Corrupt) {
+		v.ForHealth = nil
+	}
+	if h := v.ForHealth; h != nil && len(h.Reads) < adminapi.MaxPoolDamage {
+		h.Reads = append(h.Reads, seal.FailedRead{Chunk: e.Chunk, Offset: e.ChunkOff})
 	}
 	d := Damage{Path: e.path, Offset: e.Off, Length: e.Len, Error: cause.Error()}
 	if path, ok := v.trashed.formerPath(ctx, v.s, e.ino); ok {
