@@ -21,6 +21,7 @@ var (
 	operations = flag.Int("operations", 1000, "deliveries and lookups per round, and deliveries that an OSD misses")
 	rounds     = flag.Int("rounds", 3, "rounds of deliveries and lookups")
 	idleTime   = flag.Duration("idle", time.Minute, "how long to measure the idle clusters")
+	settleTime = flag.Duration("settle", 2*time.Minute, "how long to wait before measuring; OSDs summarize all accounts once, a minute after their start")
 	keep       = flag.String("keep", "", "keep the loaded stores in this directory, and reuse or grow those that are there")
 	profiles   = flag.Bool("pprof", false, "serve Go profiles from every daemon")
 )
@@ -107,7 +108,7 @@ func (b *bench) run(op func(*store, int) error) {
 }
 
 func (b *bench) idle() {
-	time.Sleep(2 * flushTime)
+	time.Sleep(*settleTime)
 	used, took := b.measure(func() { time.Sleep(*idleTime) })
 	for i, u := range used {
 		b.idleCPU[i] = u.cpu.Seconds() / took.Seconds()
@@ -125,6 +126,9 @@ func (b *bench) perOperation(name string, op func(*store, int) error) {
 		for i, u := range used {
 			ms[i] = 1000 * (u.cpu.Seconds() - b.idleCPU[i]*took.Seconds()) / float64(*operations)
 			total[i] += ms[i]
+		}
+		if min(ms[0], ms[1]) <= 0 {
+			b.t.Errorf("a %s costs nothing, so the idle measurement included other work; raise -settle", name)
 		}
 		b.t.Logf("%s, round %d: %.2f and %.2f ms, ratio %.2f", name, round+1, ms[0], ms[1], ms[1]/ms[0])
 	}
