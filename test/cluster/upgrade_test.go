@@ -26,6 +26,7 @@ const (
 	secondRelease = "5f49252"
 	thirdRelease  = "843da94d"
 	fourthRelease = "f99e9d65"
+	fifthRelease  = "db22e4a9"
 )
 
 // releasedCluster runs the first release until upgrade is called.
@@ -98,7 +99,7 @@ func (c *cluster) upgradeNode(args ...string) (*mail, *daemon) {
 }
 
 func TestUpgradePlainStore(t *testing.T) {
-	for _, release := range []string{firstRelease, secondRelease, thirdRelease, fourthRelease} {
+	for _, release := range []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease} {
 		t.Run(release, func(t *testing.T) {
 			c := clusterOfRelease(t, release)
 			all, d := c.upgradeNode()

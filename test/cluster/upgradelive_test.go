@@ -28,7 +28,7 @@ type liveUpgrade struct {
 
 func fromReloadableReleases(t *testing.T, test func(*restoreTest)) {
 	harness.Long(t)
-	for _, release := range []string{secondRelease, thirdRelease, fourthRelease} {
+	for _, release := range []string{secondRelease, thirdRelease, fourthRelease, fifthRelease} {
 		t.Run(release, func(t *testing.T) { test(newRestoreTest(clusterOfRelease(t, release))) })
 	}
 }

@@ -8,19 +8,19 @@ import (
 	"pillarbox/test/harness"
 )
 
-// packageReleases builds /root/0.4.0.deb with the last release's program and units, and /root/0.5.0.deb with today's.
+// packageReleases builds /root/0.4.0.deb with that release's program and units, and /root/0.5.0.deb with today's.
 func (h *host) packageReleases() {
-	archive := exec.Command("git", "-C", "../..", "archive", "-o", h.path("/root/units.tar"), harness.LastRelease+":deploy/systemd")
+	archive := exec.Command("git", "-C", "../..", "archive", "-o", h.path("/root/units.tar"), harness.OlderFormatRelease+":deploy/systemd")
 	if out, err := archive.CombinedOutput(); err != nil {
-		h.t.Fatalf("read the last release's units: %v\n%s", err, out)
+		h.t.Fatalf("read the released units: %v\n%s", err, out)
 	}
-	h.upload(harness.ReleasedBinary(h.t, harness.LastRelease), "/root/pillarbox")
+	h.upload(harness.ReleasedBinary(h.t, harness.OlderFormatRelease), "/root/pillarbox")
 	h.repack("0.4.0", "install ../pillarbox usr/bin; rm usr/lib/systemd/system/*; tar -C usr/lib/systemd/system -xf ../units.tar")
 	h.upload(harness.Binary(h.t), "/root/pillarbox")
 	h.repack("0.5.0", "install ../pillarbox usr/bin")
 }
 
-// newReleasedSite sets up two servers, a witness and backups with the last release. Each host has the new package in /root.
+// newReleasedSite sets up two servers, a witness and backups with release 0.4. Each host has the new package in /root.
 func newReleasedSite(t *testing.T) *site {
 	s := newSite(t, "s1", "s2", "witness")
 	s1, s2 := s.hosts["s1"], s.hosts["s2"]

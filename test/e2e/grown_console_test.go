@@ -56,12 +56,16 @@ func runSiteByHand(t *testing.T) {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer quit()
 	var o grownOptions
-	parts := map[string]*bool{"bucket": &o.bucket, "standby": &o.standby, "last-release": &o.lastRelease}
+	var lastRelease bool
+	parts := map[string]*bool{"bucket": &o.bucket, "standby": &o.standby, "last-release": &lastRelease}
 	for _, name := range strings.Fields(strings.ReplaceAll(*siteParts, ",", " ")) {
 		if parts[name] == nil {
 			t.Fatalf("the site has no option %q; use bucket, standby or last-release", name)
 		}
 		*parts[name] = true
+	}
+	if lastRelease {
+		o.release = harness.LastRelease
 	}
 	c := siteConsole{startGrownSite(ctx, t, o), quit}
 	socket := filepath.Join(t.TempDir(), "console") // only root can enter it

@@ -22,8 +22,8 @@ import (
 type grownOptions struct {
 	bucket      bool // the tier rule moves mail to an external pool
 	standby     bool
-	lastRelease bool // the last release runs the site until upgrade is called
-	directLinks bool // no delay lines, which cost CPU time
+	release     string // the commit of a release that runs the site until upgrade is called
+	directLinks bool   // no delay lines, which cost CPU time
 }
 
 // grownSite is a cluster with uneven servers, most features and several kinds of
@@ -68,8 +68,8 @@ func startGrownSite(ctx context.Context, t *testing.T, o grownOptions) *grownSit
 	}
 	defer t.Cleanup(g.killAll) // runs first, so that no mail server waits for a broken store
 	g.Program = dir + "/pillarbox"
-	if o.lastRelease {
-		g.install(harness.ReleasedBinary(t, harness.LastRelease))
+	if o.release != "" {
+		g.install(harness.ReleasedBinary(t, o.release))
 	} else {
 		g.install(harness.Binary(t))
 	}
@@ -85,7 +85,7 @@ func startGrownSite(ctx context.Context, t *testing.T, o grownOptions) *grownSit
 	g.step("set the policies", g.setPolicies)
 	if o.standby {
 		g.step("start the standby", g.startStandby)
-	} else if o.bucket && !o.lastRelease { // or health warns
+	} else if o.bucket { // or health warns
 		g.startShippers("s3")
 	}
 	g.load = newGrownLoad(ctx, g.ledger, g.mailHosts())

@@ -47,16 +47,21 @@ func TestGrownSite(t *testing.T) {
 	}
 }
 
-// TestUpgradeGrownSite upgrades a site of the last release under load. An OSD can return
-// to that release until the new formats are enabled.
-func TestUpgradeGrownSite(t *testing.T) {
+func TestUpgradeGrownSite(t *testing.T) { upgradeGrownSite(t, harness.LastRelease) }
+
+func TestUpgradeGrownSiteFormats(t *testing.T) { upgradeGrownSite(t, harness.OlderFormatRelease) }
+
+// upgradeGrownSite upgrades a site of a release under load. An OSD can return to that
+// release until newer formats are enabled.
+func upgradeGrownSite(t *testing.T, release string) {
 	harness.Long(t)
-	g := startGrownSite(t.Context(), t, grownOptions{lastRelease: true, directLinks: true})
+	g := startGrownSite(t.Context(), t, grownOptions{release: release, directLinks: true})
+	newFormats := release == harness.OlderFormatRelease
 	osd := g.find("osd.0")
 	downgradeOSD := func() {
 		g.AwaitHealth("s1")
 		g.stop(osd.id)
-		g.install(harness.ReleasedBinary(t, harness.LastRelease))
+		g.install(harness.ReleasedBinary(t, release))
 		osd.launch(t)
 		harness.Eventually(t, "the released OSD starts or exits", func() bool { return osd.Exited() || osd.ready() })
 		g.install(harness.Binary(t))
@@ -68,10 +73,12 @@ func TestUpgradeGrownSite(t *testing.T) {
 	g.wantBackup()
 
 	if downgradeOSD(); osd.Exited() {
-		t.Fatalf("the last release refuses an OSD before --enable:\n%s", osd.output())
+		t.Fatalf("the release refuses an OSD before --enable:\n%s", osd.output())
 	}
 	g.AwaitHealth("s1")
-	refused(t, g.Servers, osd.id, "s1", "upgrade", "--enable")
+	if newFormats {
+		refused(t, g.Servers, osd.id, "s1", "upgrade", "--enable")
+	}
 	g.stop(osd.id)
 	g.start(osd.id)
 	harness.Eventually(t, "upgrade --enable", func() bool {
@@ -80,8 +87,11 @@ func TestUpgradeGrownSite(t *testing.T) {
 	})
 	g.awaitLoad()
 
-	if downgradeOSD(); !osd.Exited() || !strings.Contains(osd.output(), "format") {
-		t.Fatalf("the last release does not refuse the new format:\n%s", osd.output())
+	switch downgradeOSD(); {
+	case newFormats && (!osd.Exited() || !strings.Contains(osd.output(), "format")):
+		t.Fatalf("the release does not refuse the new format:\n%s", osd.output())
+	case !newFormats && osd.Exited():
+		t.Fatalf("the release refuses an OSD of its own format:\n%s", osd.output())
 	}
 	g.start(osd.id)
 	g.wantAllMail("after the upgrade")

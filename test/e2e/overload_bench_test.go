@@ -31,7 +31,7 @@ var (
 func TestBenchOverload(t *testing.T) {
 	sites := []*grownSite{
 		startGrownSite(t.Context(), t, grownOptions{directLinks: true}),
-		startGrownSite(t.Context(), t, grownOptions{directLinks: true, lastRelease: true}),
+		startGrownSite(t.Context(), t, grownOptions{directLinks: true, release: harness.LastRelease}),
 	}
 	var before []failovers
 	for _, g := range sites {

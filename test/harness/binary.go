@@ -52,7 +52,10 @@ func Binary(t testing.TB) string {
 }
 
 // LastRelease is the commit of the newest release.
-const LastRelease = "f99e9d65"
+const LastRelease = "db22e4a9"
+
+// OlderFormatRelease is the commit of the newest release that cannot read this build's formats.
+const OlderFormatRelease = "f99e9d65"
 
 // ReleasedBinary is the path of the program built from a released commit.
 func ReleasedBinary(t testing.TB, commit string) string {
