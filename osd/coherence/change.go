@@ -76,8 +76,18 @@ func (g *Group) Invalidate(ctx context.Context, self uint64, p objstore.Push) (o
 	if err != nil || len(sessions) == 0 {
 		return nil, err
 	}
-	if open, err = g.sessions.broadcast(ctx, sessions, p); err != nil {
-		return nil, err
+	open = map[objstore.Ino]bool{}
+	for len(sessions) > 0 {
+		unreached, err := g.sessions.broadcast(ctx, sessions, p, open)
+		if err != nil {
+			return nil, err
+		}
+		if len(unreached) == 0 || !g.needsEveryResponse(p, open) {
+			break
+		}
+		if sessions, err = g.awaitReturn(ctx, unreached); err != nil {
+			return nil, err
+		}
 	}
 	_, _, err = g.awaitOthers(ctx, p.Volume, self) // some may have timed out instead of acknowledging
 	return open, err
@@ -99,8 +109,8 @@ func (g *Group) ExcludeOpen(ctx context.Context, self uint64, c objstore.Purge) 
 }
 
 // broadcast sends p to all sessions at once, and waits until each has acknowledged
-// or has no stream.
-func (t *Sessions) broadcast(ctx context.Context, sessions []uint64, p objstore.Push) (open map[objstore.Ino]bool, err error) {
+// or has no stream. It adds the inodes that they report to open.
+func (t *Sessions) broadcast(ctx context.Context, sessions []uint64, p objstore.Push, open map[objstore.Ino]bool) (unreached []uint64, err error) {
 	type sent struct {
 		stream *Subscription
 		ack    <-chan objstore.Ack
@@ -109,6 +119,8 @@ func (t *Sessions) broadcast(ctx context.Context, sessions []uint64, p objstore.
 	send := func(session uint64) {
 		if s := t.Stream(session); s != nil {
 			pending = append(pending, sent{s, s.invalidate(p)})
+		} else {
+			unreached = append(unreached, session)
 		}
 	}
 	for _, session := range sessions {
@@ -119,9 +131,6 @@ func (t *Sessions) broadcast(ctx context.Context, sessions []uint64, p objstore.
 		select {
 		case a := <-next.ack:
 			for _, ino := range a.Busy {
-				if open == nil {
-					open = map[objstore.Ino]bool{}
-				}
 				open[ino] = true
 			}
 		case <-next.stream.gone: // the client may have opened a new stream and kept its cached pages
@@ -130,5 +139,5 @@ func (t *Sessions) broadcast(ctx context.Context, sessions []uint64, p objstore.
 			return nil, fmt.Errorf("notify session %d of a change: %w: %w", next.stream.session, objstore.Unavailable, context.Cause(ctx))
 		}
 	}
-	return open, nil
+	return unreached, nil
 }

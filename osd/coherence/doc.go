@@ -6,6 +6,7 @@
 // which is active while the replica leads:
 //
 //	leases.go      which sessions use the group, and reclaim after a leader change
+//	grace.go       silent sessions, which have lost their caches but keep their locks and changes
 //	expiry.go      the removal of sessions whose lease has ended
 //	suspension.go  expired sessions that may resume in the volumes that no other client has needed
 //	admit.go       the checks that a request passes before it reads or changes a volume

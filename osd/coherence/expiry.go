@@ -8,7 +8,7 @@ import (
 )
 
 // AwaitsReclaim reports whether a session of an earlier leader has neither reclaimed nor been removed,
-// or a suspended one is likely to resume. A leader change would harm both.
+// or a silent or suspended one is likely to return. A leader change would harm them.
 func (g *Group) AwaitsReclaim() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -17,8 +17,8 @@ func (g *Group) AwaitsReclaim() bool {
 			return true
 		}
 	}
-	for _, c := range g.clients {
-		if !c.reclaimed {
+	for session, c := range g.clients {
+		if !c.reclaimed || g.sessions.isSilent(session) {
 			return true
 		}
 	}
@@ -45,7 +45,7 @@ func (g *Group) ExpiryDue(now int64) bool {
 // hasEnded needs mu.
 func (g *Group) hasEnded(session uint64, c *client, now int64) bool {
 	if c.reclaimed {
-		return c.closed || !g.sessions.connected(session)
+		return c.closed || !g.sessions.isPresent(session)
 	}
 	return now > c.deadline || now > g.silentUntil && g.sessions.isSilent(session)
 }

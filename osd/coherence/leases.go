@@ -136,14 +136,15 @@ func (g *Group) recordIndex(session uint64) uint64 {
 // again, because a session may still rely on state that the leader cannot
 // invalidate. That is a session that has not reclaimed, or one that has timed out
 // and whose record is not removed for good: as long as the next leader can find
-// the record, it accepts the session's reclaim.
+// the record, it accepts the session's reclaim. A session in its grace period is listed
+// like a connected one, so no other session receives a delegation of its volumes.
 func (g *Group) others(vol objstore.VolumeID, self uint64, now int64) (sessions []uint64, waitUntil int64) {
 	for session, c := range g.clients {
 		switch u, tracked := c.volumes[vol]; {
 		case session == self || c.closed:
 		case !c.reclaimed:
 			waitUntil = max(waitUntil, c.deadline, now+1)
-		case c.removal != 0 || !g.sessions.connected(session):
+		case c.removal != 0 || !g.sessions.isPresent(session):
 			waitUntil = max(waitUntil, now+1)
 		case tracked && (!u.released || g.sessions.predatesObservers(self)):
 			sessions = append(sessions, session)

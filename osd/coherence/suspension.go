@@ -12,7 +12,7 @@ import (
 	"pillarbox/objstore/volume"
 )
 
-// A session whose short lease has ended is suspended. Its record, locks and delegations are gone,
+// A session whose grace period has ended is suspended. Its record, locks and delegations are gone,
 // so no request waits for it. The leader only remembers which volumes other clients have needed
 // since. If the session returns, it resumes in all other volumes: it replays its changes and
 // reclaims its locks, as after a leader change. Linux's NFS server calls that a courtesy client.

@@ -65,24 +65,24 @@ func TestPausedSessionResumes(t *testing.T) {
 func TestNeededVolumeIsNotResumed(t *testing.T) {
 	for name, use := range map[string]func(*leader, *testClient){
 		"a later read": func(l *leader, other *testClient) {
-			l.tick(shortLeaseTicks + 2)
+			l.tick(graceTicks + 2)
 			check(l.t, other.read())
 		},
 		"a waiting change": func(l *leader, other *testClient) {
+			l.tick(graceTicks + 1)
 			change := start(l.t, other.invalidate)
-			l.tick(shortLeaseTicks)
-			change.waits("the lease is valid")
-			l.tick(2)
+			change.waits("the session is being removed")
+			l.tick(1)
 			change.returns(nil)
 		},
 		"a waiting lock": func(l *leader, other *testClient) {
-			l.tick(shortLeaseTicks)
+			l.tick(graceTicks)
 			lock := start(l.t, other.waitLock)
 			l.tick(2)
 			lock.returns(nil)
 		},
 		"a delegation": func(l *leader, other *testClient) {
-			l.tick(shortLeaseTicks + 2)
+			l.tick(graceTicks + 2)
 			l.group.delegate(testVol, other.lease)
 		},
 	} {
@@ -113,7 +113,7 @@ func TestSuspensionEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, l *leader) {
 				l.pausedOwner()
-				l.tick(LeaseTicks)
+				l.tick(2 * LeaseTicks)
 				l = end(l)
 				_, err := l.group.Resume(l.connectShort(1).ctx(), bothVolumes)
 				expect(t, err, objstore.Fenced)

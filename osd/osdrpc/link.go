@@ -28,10 +28,10 @@ type link struct {
 	counted segmentCounts // of raw
 }
 
-// Delays between attempts to connect.
+// Delays between attempts to connect. After a stall, a client must reconnect within coherence.GracePeriod.
 const (
 	firstDelay = 100 * time.Millisecond
-	maxDelay   = 2 * time.Second
+	maxDelay   = time.Second
 )
 
 // Unused streams and connections are closed, because their pings would grow with the cluster.
