@@ -12,7 +12,7 @@ import (
 )
 
 // A disk that fills up during rmdir refuses the undo as well. The account must become usable
-// again, or disappear, without a restart of the mount.
+// again, or disappear, without a restart of the mount. The result of rmdir says which.
 func TestInterruptedRmdirIsSettledLater(t *testing.T) {
 	for _, failure := range []error{objstore.NoSpace, objstore.Fenced} {
 		for steps := range 5 {
@@ -31,7 +31,7 @@ func TestInterruptedRmdirIsSettledLater(t *testing.T) {
 						return nil
 					}))
 				}
-				want(t, rmdir(cl, domain, "alice"), failure)
+				result := rmdir(cl, domain, "alice")
 				for _, o := range c.osds {
 					o.set(nil)
 				}
@@ -39,9 +39,11 @@ func TestInterruptedRmdirIsSettledLater(t *testing.T) {
 				synctest.Wait()
 
 				if _, err := cl.Lookup(t.Context(), domain, "alice"); steps < 3 {
+					want(t, result, failure)
 					want(t, err, nil)
 					mustMkdir(t, cl, account, "Maildir")
 				} else {
+					want(t, result, nil)
 					want(t, err, objstore.NotFound)
 				}
 				pending, err := c.osds[c.leader[0]].Pending(t.Context(), 0)
@@ -64,7 +66,7 @@ func TestRmdirWithoutOrphanListIsSettledLater(t *testing.T) {
 		for _, o := range c.osds {
 			o.set(only("Orphans", func(context.Context, string) error { return objstore.Fenced }))
 		}
-		want(t, rmdir(cl, domain, "alice"), objstore.Fenced)
+		want(t, rmdir(cl, domain, "alice"), nil)
 		for _, o := range c.osds {
 			o.set(nil)
 		}
@@ -101,7 +103,7 @@ func TestStalledRecoveryBlocksNoMkdir(t *testing.T) {
 			return objstore.Fenced
 		}))
 	}
-	want(t, rmdir(cl, domain, "alice"), objstore.Fenced)
+	want(t, rmdir(cl, domain, "alice"), nil)
 	<-stalled
 	mustMkdir(t, cl, domain, "bob")
 }

@@ -239,10 +239,17 @@ func (c *Client) replacing(ctx context.Context, vol objstore.VolumeID, dir objst
 	if err := c.Sync(ctx, objstore.RootVolume); err != nil {
 		return objstore.Result{}, c.unfinished(vol, err)
 	}
-	if err := c.confirmRemoval(ctx, objstore.AttachVolume{Vol: vol, Parent: dir, Name: name}); err != nil {
-		return objstore.Result{}, c.unfinished(vol, err)
+	err = c.unfinished(vol, c.confirmRemoval(ctx, objstore.AttachVolume{Vol: vol, Parent: dir, Name: name}))
+	if errors.Is(err, objstore.NotEmpty) {
+		return objstore.Result{}, err
 	}
-	return res, c.doom(ctx, vol)
+	if err == nil {
+		err = c.doom(ctx, vol)
+	}
+	if err != nil { // the name is gone, so the call has succeeded
+		c.opt.Log.Warn("cannot yet free the volume of a removed account; will try again", "volume", vol, "err", err)
+	}
+	return res, nil
 }
 
 // doom drops a volume without a name as soon as none of its files is open.
