@@ -41,6 +41,19 @@ func (o *OSD) Resume(ctx context.Context, pg uint32, vols []objstore.VolumeID) (
 	return g.Clients().Resume(ctx, vols)
 }
 
+// Results returns the committed results of some requests of the session in ctx, by request number.
+func (o *OSD) Results(ctx context.Context, pg uint32, seqs []uint64) (map[uint64]objstore.Result, error) {
+	lease, ok := objstore.LeaseOf(ctx)
+	if !ok {
+		return nil, fmt.Errorf("read the results of requests without a lease: %w", objstore.Invalid)
+	}
+	g, err := o.replicas.Group(pg)
+	if err != nil {
+		return nil, err
+	}
+	return replica.Results(ctx, g, lease.Session, seqs)
+}
+
 // Forget stops the invalidations for volumes that the session in ctx has dropped
 // from its cache, except for volumes that it has used recently.
 func (o *OSD) Forget(ctx context.Context, pg uint32, vols []objstore.VolumeID) error {

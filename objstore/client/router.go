@@ -163,6 +163,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if writebehind.Independent(ch) { // it runs in the background, and caches nothing
 		askLeader = askGroupOf
 	}
+	inDoubt := false
 	attempt := func(ctx context.Context, to route) (objstore.Result, error) {
 		header := req.Prepare(to.pg, to.turn)
 		if pin.Expired(c.leases.Generation(vol)) {
@@ -175,12 +176,18 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		if err == nil {
 			err = req.Record(r)
 		}
+		inDoubt = inDoubt || leavesDoubt(err)
 		return r, err
 	}
 	r, err := askLeader(ctx, c, vol, underLease, attempt)
 	if errors.Is(err, objstore.Shared) {
 		req.RequireCommit()
 		r, err = askLeader(ctx, c, vol, underLease, attempt)
+	}
+	if err != nil && inDoubt && c.Map().Site.Term == term { // after a promotion, this site's results do not count
+		if r, err = resolve(ctx, c, vol, req.Seq(), err); err == nil {
+			req.RequireCommit() // the result is committed, so nothing is queued
+		}
 	}
 	c.cache.EndChange(q, c.leases.Stream(req.Group()), ch, r, err)
 	return req.Finish(r, err), err

@@ -90,6 +90,12 @@ func (o sessionOSD) Reclaim(ctx context.Context, t session.Token, pg uint32, vol
 	return o.osd.Hold(withToken(ctx, t), pg, vols, held)
 }
 
+func (o sessionOSD) Resolve(ctx context.Context, t session.Token, pg uint32) error {
+	return o.queue.Resolve(pg, func(seqs []uint64) (map[uint64]objstore.Result, error) {
+		return storedResults(withToken(ctx, t), o.osd, pg, seqs)
+	})
+}
+
 func (o sessionOSD) Resume(ctx context.Context, t session.Token, pg uint32, vols []objstore.VolumeID) ([]objstore.VolumeID, error) {
 	if r, ok := o.osd.(Resumer); ok {
 		return r.Resume(withToken(ctx, t), pg, vols)

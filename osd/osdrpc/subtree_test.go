@@ -133,6 +133,7 @@ var foreign = map[string]func(context.Context, *Conn) error{
 	"Activity": nil, // TestActivityByRole
 	"Sync":     nil, // it tells nothing
 	"Resume":   nil, // TestBoundResume
+	"Results":  nil, // it reads only the session whose lease the caller owns
 	"Release":  nil, // as Forget, it changes only the session whose lease the caller owns
 }
 

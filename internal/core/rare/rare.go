@@ -52,6 +52,8 @@ const (
 	SessionTimedOut
 	SessionResumed
 	ResumeConflict
+	RequestResolved
+	ChangesResolved
 	DelegationRecalled
 	ReplayAwaited
 	InodeNumbersSkipped
@@ -113,6 +115,8 @@ var names = [paths]string{
 	DatabaseSalvaged:        "a damaged database is salvaged",
 	SessionTimedOut:         "a leader ends the stream of a silent client",
 	SessionResumed:          "a suspended session resumes",
+	RequestResolved:         "a client finds that a request without a response was applied",
+	ChangesResolved:         "a client finds after its lease has expired that queued changes were committed",
 	ResumeConflict:          "a resuming session finds that another client has needed its volume",
 	DelegationRecalled:      "a delegation is recalled",
 	ReplayAwaited:           "a request waits for the owner's replay",

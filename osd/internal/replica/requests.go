@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -8,6 +10,7 @@ import (
 	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/engine"
 )
 
 // A client resends a change that got no response, possibly to another leader. To execute it
@@ -93,6 +96,42 @@ func (s *resultTable) result(v volume.View, r objstore.Request) (objstore.Result
 	rare.Hit(rare.RetryAnswered)
 	res, err := decodeResult(b)
 	return res, err == nil, err
+}
+
+// Results returns the stored results of some of a session's requests, once they are committed.
+func Results(ctx context.Context, g *Group, session uint64, seqs []uint64) (map[uint64]objstore.Result, error) {
+	if err := g.confirm(ctx); err != nil { // a later leader could have more
+		return nil, err
+	}
+	results, at, err := readResults(ctx, g, session, seqs)
+	if err == nil {
+		err = g.AwaitDurable(ctx, at)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return results, nil
+}
+
+func readResults(ctx context.Context, g *Group, session uint64, seqs []uint64) (map[uint64]objstore.Result, Position, error) {
+	changeLock{g}.Lock()
+	defer changeLock{g}.Unlock()
+	if err := cmp.Or(g.canLead(), objstore.CheckSplits(ctx, g.id, g.st.Span().Splits())); err != nil {
+		return nil, Position{}, err
+	}
+	results, at := map[uint64]objstore.Result{}, g.position(g.executed)
+	err := g.readState(func(st *engine.State) error {
+		for _, seq := range seqs {
+			r, applied, err := g.results.result(st, objstore.Request{Session: session, Seq: seq})
+			if applied {
+				results[seq] = r
+			} else if err != nil && !errors.Is(err, objstore.Fenced) { // the client has had that result meanwhile
+				return err
+			}
+		}
+		return nil
+	})
+	return results, at, err
 }
 
 // keep adds writes to a delta that store the request's result and delete the acknowledged

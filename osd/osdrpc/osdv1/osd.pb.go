@@ -5242,6 +5242,102 @@ func (x *ResumeResponse) GetConflicts() []uint32 {
 	return nil
 }
 
+type ResultsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
+	Seqs          []uint64               `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResultsRequest) Reset() {
+	*x = ResultsRequest{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResultsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResultsRequest) ProtoMessage() {}
+
+func (x *ResultsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResultsRequest.ProtoReflect.Descriptor instead.
+func (*ResultsRequest) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *ResultsRequest) GetPg() uint32 {
+	if x != nil {
+		return x.Pg
+	}
+	return 0
+}
+
+func (x *ResultsRequest) GetSeqs() []uint64 {
+	if x != nil {
+		return x.Seqs
+	}
+	return nil
+}
+
+type ResultsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Results       map[uint64]*Result     `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by request number
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResultsResponse) Reset() {
+	*x = ResultsResponse{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResultsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResultsResponse) ProtoMessage() {}
+
+func (x *ResultsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResultsResponse.ProtoReflect.Descriptor instead.
+func (*ResultsResponse) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *ResultsResponse) GetResults() map[uint64]*Result {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 type ForgetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
@@ -5252,7 +5348,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5264,7 +5360,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5277,7 +5373,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ForgetRequest) GetPg() uint32 {
@@ -5304,7 +5400,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5316,7 +5412,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5329,7 +5425,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ReleaseRequest) GetPg() uint32 {
@@ -5356,7 +5452,7 @@ type AcquireRequest struct {
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5368,7 +5464,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5381,7 +5477,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AcquireRequest) GetPg() uint32 {
@@ -5408,7 +5504,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5420,7 +5516,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5433,7 +5529,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Grant) GetDelegation() uint64 {
@@ -5460,7 +5556,7 @@ type HeldLock struct {
 
 func (x *HeldLock) Reset() {
 	*x = HeldLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +5568,7 @@ func (x *HeldLock) String() string {
 func (*HeldLock) ProtoMessage() {}
 
 func (x *HeldLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +5581,7 @@ func (x *HeldLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldLock.ProtoReflect.Descriptor instead.
 func (*HeldLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *HeldLock) GetIno() uint64 {
@@ -5517,7 +5613,7 @@ type FileLock struct {
 
 func (x *FileLock) Reset() {
 	*x = FileLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5529,7 +5625,7 @@ func (x *FileLock) String() string {
 func (*FileLock) ProtoMessage() {}
 
 func (x *FileLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5542,7 +5638,7 @@ func (x *FileLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileLock.ProtoReflect.Descriptor instead.
 func (*FileLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FileLock) GetSession() uint64 {
@@ -5608,7 +5704,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5620,7 +5716,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5633,7 +5729,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *LockRequest) GetPg() uint32 {
@@ -5686,7 +5782,7 @@ type WaitsRequest struct {
 
 func (x *WaitsRequest) Reset() {
 	*x = WaitsRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5698,7 +5794,7 @@ func (x *WaitsRequest) String() string {
 func (*WaitsRequest) ProtoMessage() {}
 
 func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5711,7 +5807,7 @@ func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsRequest.ProtoReflect.Descriptor instead.
 func (*WaitsRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
 }
 
 type WaitsResponse struct {
@@ -5723,7 +5819,7 @@ type WaitsResponse struct {
 
 func (x *WaitsResponse) Reset() {
 	*x = WaitsResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5735,7 +5831,7 @@ func (x *WaitsResponse) String() string {
 func (*WaitsResponse) ProtoMessage() {}
 
 func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5748,7 +5844,7 @@ func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsResponse.ProtoReflect.Descriptor instead.
 func (*WaitsResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *WaitsResponse) GetWaiting() []*Waiting {
@@ -5769,7 +5865,7 @@ type Waiting struct {
 
 func (x *Waiting) Reset() {
 	*x = Waiting{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5781,7 +5877,7 @@ func (x *Waiting) String() string {
 func (*Waiting) ProtoMessage() {}
 
 func (x *Waiting) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5794,7 +5890,7 @@ func (x *Waiting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiting.ProtoReflect.Descriptor instead.
 func (*Waiting) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Waiting) GetOwner() *LockOwner {
@@ -5829,7 +5925,7 @@ type LockOwner struct {
 
 func (x *LockOwner) Reset() {
 	*x = LockOwner{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5841,7 +5937,7 @@ func (x *LockOwner) String() string {
 func (*LockOwner) ProtoMessage() {}
 
 func (x *LockOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5854,7 +5950,7 @@ func (x *LockOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwner.ProtoReflect.Descriptor instead.
 func (*LockOwner) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *LockOwner) GetSession() uint64 {
@@ -5889,7 +5985,7 @@ type LockAnswer struct {
 
 func (x *LockAnswer) Reset() {
 	*x = LockAnswer{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5901,7 +5997,7 @@ func (x *LockAnswer) String() string {
 func (*LockAnswer) ProtoMessage() {}
 
 func (x *LockAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5914,7 +6010,7 @@ func (x *LockAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAnswer.ProtoReflect.Descriptor instead.
 func (*LockAnswer) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *LockAnswer) GetGranted() bool {
@@ -5947,7 +6043,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5959,7 +6055,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5972,7 +6068,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *HoldResponse) GetKnown() bool {
@@ -5999,7 +6095,7 @@ type FromWatcher struct {
 
 func (x *FromWatcher) Reset() {
 	*x = FromWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6011,7 +6107,7 @@ func (x *FromWatcher) String() string {
 func (*FromWatcher) ProtoMessage() {}
 
 func (x *FromWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6024,7 +6120,7 @@ func (x *FromWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromWatcher.ProtoReflect.Descriptor instead.
 func (*FromWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FromWatcher) GetSession() uint64 {
@@ -6095,7 +6191,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6107,7 +6203,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6120,7 +6216,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Ack) GetSeq() uint64 {
@@ -6166,7 +6262,7 @@ type ToWatcher struct {
 
 func (x *ToWatcher) Reset() {
 	*x = ToWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6178,7 +6274,7 @@ func (x *ToWatcher) String() string {
 func (*ToWatcher) ProtoMessage() {}
 
 func (x *ToWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6191,7 +6287,7 @@ func (x *ToWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToWatcher.ProtoReflect.Descriptor instead.
 func (*ToWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ToWatcher) GetStream() uint64 {
@@ -6251,7 +6347,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6263,7 +6359,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6276,7 +6372,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Push) GetSeq() uint64 {
@@ -6343,7 +6439,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6355,7 +6451,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6368,7 +6464,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Event) GetKind() uint32 {
@@ -6429,7 +6525,7 @@ type ChunkList struct {
 
 func (x *ChunkList) Reset() {
 	*x = ChunkList{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6537,7 @@ func (x *ChunkList) String() string {
 func (*ChunkList) ProtoMessage() {}
 
 func (x *ChunkList) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6550,7 @@ func (x *ChunkList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkList.ProtoReflect.Descriptor instead.
 func (*ChunkList) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ChunkList) GetIds() []*ChunkID {
@@ -6474,7 +6570,7 @@ type WantedChunksRequest struct {
 
 func (x *WantedChunksRequest) Reset() {
 	*x = WantedChunksRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6486,7 +6582,7 @@ func (x *WantedChunksRequest) String() string {
 func (*WantedChunksRequest) ProtoMessage() {}
 
 func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6499,7 +6595,7 @@ func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WantedChunksRequest.ProtoReflect.Descriptor instead.
 func (*WantedChunksRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *WantedChunksRequest) GetPg() uint32 {
@@ -6527,7 +6623,7 @@ type Shards struct {
 
 func (x *Shards) Reset() {
 	*x = Shards{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6539,7 +6635,7 @@ func (x *Shards) String() string {
 func (*Shards) ProtoMessage() {}
 
 func (x *Shards) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6552,7 +6648,7 @@ func (x *Shards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shards.ProtoReflect.Descriptor instead.
 func (*Shards) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{98}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Shards) GetHeld() []byte {
@@ -6572,7 +6668,7 @@ type Answers struct {
 
 func (x *Answers) Reset() {
 	*x = Answers{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6584,7 +6680,7 @@ func (x *Answers) String() string {
 func (*Answers) ProtoMessage() {}
 
 func (x *Answers) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6597,7 +6693,7 @@ func (x *Answers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answers.ProtoReflect.Descriptor instead.
 func (*Answers) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{99}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Answers) GetYes() []bool {
@@ -6616,7 +6712,7 @@ type FetchChunkResponse struct {
 
 func (x *FetchChunkResponse) Reset() {
 	*x = FetchChunkResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6628,7 +6724,7 @@ func (x *FetchChunkResponse) String() string {
 func (*FetchChunkResponse) ProtoMessage() {}
 
 func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6641,7 +6737,7 @@ func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchChunkResponse.ProtoReflect.Descriptor instead.
 func (*FetchChunkResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{100}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *FetchChunkResponse) GetData() []byte {
@@ -6661,7 +6757,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6673,7 +6769,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6686,7 +6782,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{101}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *MembersResponse) GetTerm() uint64 {
@@ -6715,7 +6811,7 @@ type DigestRequest struct {
 
 func (x *DigestRequest) Reset() {
 	*x = DigestRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6727,7 +6823,7 @@ func (x *DigestRequest) String() string {
 func (*DigestRequest) ProtoMessage() {}
 
 func (x *DigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6740,7 +6836,7 @@ func (x *DigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
 func (*DigestRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{102}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DigestRequest) GetPg() uint32 {
@@ -6782,7 +6878,7 @@ type DigestResponse struct {
 
 func (x *DigestResponse) Reset() {
 	*x = DigestResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6794,7 +6890,7 @@ func (x *DigestResponse) String() string {
 func (*DigestResponse) ProtoMessage() {}
 
 func (x *DigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6807,7 +6903,7 @@ func (x *DigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestResponse.ProtoReflect.Descriptor instead.
 func (*DigestResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{103}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DigestResponse) GetSum() []byte {
@@ -6841,7 +6937,7 @@ type KeySum struct {
 
 func (x *KeySum) Reset() {
 	*x = KeySum{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6853,7 +6949,7 @@ func (x *KeySum) String() string {
 func (*KeySum) ProtoMessage() {}
 
 func (x *KeySum) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6866,7 +6962,7 @@ func (x *KeySum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeySum.ProtoReflect.Descriptor instead.
 func (*KeySum) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{104}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *KeySum) GetKey() []byte {
@@ -6893,7 +6989,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6905,7 +7001,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6918,7 +7014,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{105}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ReplaceRequest) GetPg() uint32 {
@@ -6944,7 +7040,7 @@ type GroupPieces struct {
 
 func (x *GroupPieces) Reset() {
 	*x = GroupPieces{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6956,7 +7052,7 @@ func (x *GroupPieces) String() string {
 func (*GroupPieces) ProtoMessage() {}
 
 func (x *GroupPieces) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6969,7 +7065,7 @@ func (x *GroupPieces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPieces.ProtoReflect.Descriptor instead.
 func (*GroupPieces) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{106}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *GroupPieces) GetPieces() []*GroupPiece {
@@ -6990,7 +7086,7 @@ type GroupPiece struct {
 
 func (x *GroupPiece) Reset() {
 	*x = GroupPiece{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7002,7 +7098,7 @@ func (x *GroupPiece) String() string {
 func (*GroupPiece) ProtoMessage() {}
 
 func (x *GroupPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7015,7 +7111,7 @@ func (x *GroupPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPiece.ProtoReflect.Descriptor instead.
 func (*GroupPiece) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{107}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *GroupPiece) GetHead() *GroupHead {
@@ -7052,7 +7148,7 @@ type GroupHead struct {
 
 func (x *GroupHead) Reset() {
 	*x = GroupHead{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7064,7 +7160,7 @@ func (x *GroupHead) String() string {
 func (*GroupHead) ProtoMessage() {}
 
 func (x *GroupHead) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7077,7 +7173,7 @@ func (x *GroupHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHead.ProtoReflect.Descriptor instead.
 func (*GroupHead) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{108}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *GroupHead) GetIndex() uint64 {
@@ -7135,7 +7231,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7147,7 +7243,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7160,7 +7256,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{109}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SnapshotRequest) GetRequest() isSnapshotRequest_Request {
@@ -7311,7 +7407,7 @@ type ItemBounds struct {
 
 func (x *ItemBounds) Reset() {
 	*x = ItemBounds{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7323,7 +7419,7 @@ func (x *ItemBounds) String() string {
 func (*ItemBounds) ProtoMessage() {}
 
 func (x *ItemBounds) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7336,7 +7432,7 @@ func (x *ItemBounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemBounds.ProtoReflect.Descriptor instead.
 func (*ItemBounds) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{110}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ItemBounds) GetAfter() []byte {
@@ -7377,7 +7473,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7389,7 +7485,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7402,7 +7498,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{111}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SnapshotResponse) GetHead() *GroupPiece {
@@ -7513,7 +7609,7 @@ type VolumeSum struct {
 
 func (x *VolumeSum) Reset() {
 	*x = VolumeSum{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7525,7 +7621,7 @@ func (x *VolumeSum) String() string {
 func (*VolumeSum) ProtoMessage() {}
 
 func (x *VolumeSum) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7538,7 +7634,7 @@ func (x *VolumeSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSum.ProtoReflect.Descriptor instead.
 func (*VolumeSum) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{112}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *VolumeSum) GetVolume() uint32 {
@@ -7565,7 +7661,7 @@ type ItemRange struct {
 
 func (x *ItemRange) Reset() {
 	*x = ItemRange{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7577,7 +7673,7 @@ func (x *ItemRange) String() string {
 func (*ItemRange) ProtoMessage() {}
 
 func (x *ItemRange) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7590,7 +7686,7 @@ func (x *ItemRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemRange.ProtoReflect.Descriptor instead.
 func (*ItemRange) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{113}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ItemRange) GetLast() []byte {
@@ -7618,7 +7714,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7630,7 +7726,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7643,7 +7739,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{114}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Item) GetKey() []byte {
@@ -7680,7 +7776,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7692,7 +7788,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7705,7 +7801,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{115}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -7739,7 +7835,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7751,7 +7847,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7764,7 +7860,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{116}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *RaftMessage) GetPg() uint32 {
@@ -7791,7 +7887,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7803,7 +7899,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7816,7 +7912,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{117}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Beat) GetHeartbeat() uint64 {
@@ -7846,7 +7942,7 @@ type ColdFilesRequest struct {
 
 func (x *ColdFilesRequest) Reset() {
 	*x = ColdFilesRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7858,7 +7954,7 @@ func (x *ColdFilesRequest) String() string {
 func (*ColdFilesRequest) ProtoMessage() {}
 
 func (x *ColdFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7871,7 +7967,7 @@ func (x *ColdFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFilesRequest.ProtoReflect.Descriptor instead.
 func (*ColdFilesRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{118}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ColdFilesRequest) GetPg() uint32 {
@@ -7919,7 +8015,7 @@ type ColdFile struct {
 
 func (x *ColdFile) Reset() {
 	*x = ColdFile{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7931,7 +8027,7 @@ func (x *ColdFile) String() string {
 func (*ColdFile) ProtoMessage() {}
 
 func (x *ColdFile) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7944,7 +8040,7 @@ func (x *ColdFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFile.ProtoReflect.Descriptor instead.
 func (*ColdFile) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{119}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ColdFile) GetIno() uint64 {
@@ -7974,7 +8070,7 @@ type ColdFilesResponse struct {
 
 func (x *ColdFilesResponse) Reset() {
 	*x = ColdFilesResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7986,7 +8082,7 @@ func (x *ColdFilesResponse) String() string {
 func (*ColdFilesResponse) ProtoMessage() {}
 
 func (x *ColdFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7999,7 +8095,7 @@ func (x *ColdFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFilesResponse.ProtoReflect.Descriptor instead.
 func (*ColdFilesResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{120}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ColdFilesResponse) GetVolume() uint32 {
@@ -8048,7 +8144,7 @@ type RelocateRequest struct {
 
 func (x *RelocateRequest) Reset() {
 	*x = RelocateRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8060,7 +8156,7 @@ func (x *RelocateRequest) String() string {
 func (*RelocateRequest) ProtoMessage() {}
 
 func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8073,7 +8169,7 @@ func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateRequest.ProtoReflect.Descriptor instead.
 func (*RelocateRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{121}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *RelocateRequest) GetPg() uint32 {
@@ -8105,7 +8201,7 @@ type ActivityRequest struct {
 
 func (x *ActivityRequest) Reset() {
 	*x = ActivityRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8117,7 +8213,7 @@ func (x *ActivityRequest) String() string {
 func (*ActivityRequest) ProtoMessage() {}
 
 func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8130,7 +8226,7 @@ func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityRequest.ProtoReflect.Descriptor instead.
 func (*ActivityRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{122}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{124}
 }
 
 // Package internal/core/activity describes the fields.
@@ -8146,7 +8242,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +8254,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +8267,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{123}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ActivitySample) GetTotal() *ActivityCounts {
@@ -8215,7 +8311,7 @@ type ActivityCounts struct {
 
 func (x *ActivityCounts) Reset() {
 	*x = ActivityCounts{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8227,7 +8323,7 @@ func (x *ActivityCounts) String() string {
 func (*ActivityCounts) ProtoMessage() {}
 
 func (x *ActivityCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8240,7 +8336,7 @@ func (x *ActivityCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityCounts.ProtoReflect.Descriptor instead.
 func (*ActivityCounts) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{124}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ActivityCounts) GetOps() uint64 {
@@ -8287,7 +8383,7 @@ type ClaimsRequest struct {
 
 func (x *ClaimsRequest) Reset() {
 	*x = ClaimsRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8299,7 +8395,7 @@ func (x *ClaimsRequest) String() string {
 func (*ClaimsRequest) ProtoMessage() {}
 
 func (x *ClaimsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8312,7 +8408,7 @@ func (x *ClaimsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimsRequest.ProtoReflect.Descriptor instead.
 func (*ClaimsRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{125}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ClaimsRequest) GetLost() []uint32 {
@@ -8335,7 +8431,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8347,7 +8443,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8360,7 +8456,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{126}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Claim) GetPg() uint32 {
@@ -8407,7 +8503,7 @@ type ClaimList struct {
 
 func (x *ClaimList) Reset() {
 	*x = ClaimList{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8419,7 +8515,7 @@ func (x *ClaimList) String() string {
 func (*ClaimList) ProtoMessage() {}
 
 func (x *ClaimList) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8432,7 +8528,7 @@ func (x *ClaimList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimList.ProtoReflect.Descriptor instead.
 func (*ClaimList) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{127}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ClaimList) GetClaims() []*Claim {
@@ -8453,7 +8549,7 @@ type Bundle_Dir struct {
 
 func (x *Bundle_Dir) Reset() {
 	*x = Bundle_Dir{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8465,7 +8561,7 @@ func (x *Bundle_Dir) String() string {
 func (*Bundle_Dir) ProtoMessage() {}
 
 func (x *Bundle_Dir) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8513,7 +8609,7 @@ type Bundle_File struct {
 
 func (x *Bundle_File) Reset() {
 	*x = Bundle_File{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[130]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8525,7 +8621,7 @@ func (x *Bundle_File) String() string {
 func (*Bundle_File) ProtoMessage() {}
 
 func (x *Bundle_File) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[130]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8572,7 +8668,7 @@ type Bundle_Body struct {
 
 func (x *Bundle_Body) Reset() {
 	*x = Bundle_Body{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8584,7 +8680,7 @@ func (x *Bundle_Body) String() string {
 func (*Bundle_Body) ProtoMessage() {}
 
 func (x *Bundle_Body) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9013,7 +9109,15 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
 	"\avolumes\x18\x02 \x03(\rR\avolumes\".\n" +
 	"\x0eResumeResponse\x12\x1c\n" +
-	"\tconflicts\x18\x01 \x03(\rR\tconflicts\"9\n" +
+	"\tconflicts\x18\x01 \x03(\rR\tconflicts\"4\n" +
+	"\x0eResultsRequest\x12\x0e\n" +
+	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x12\n" +
+	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\"\xb1\x01\n" +
+	"\x0fResultsResponse\x12H\n" +
+	"\aresults\x18\x01 \x03(\v2..pillarbox.osd.v1.ResultsResponse.ResultsEntryR\aresults\x1aT\n" +
+	"\fResultsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12.\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.pillarbox.osd.v1.ResultR\x05value:\x028\x01\"9\n" +
 	"\rForgetRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
 	"\avolumes\x18\x02 \x03(\rR\avolumes\"8\n" +
@@ -9241,7 +9345,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x06voters\x18\x04 \x03(\rR\x06voters\x12\x14\n" +
 	"\x05stuck\x18\x05 \x01(\bR\x05stuck\"<\n" +
 	"\tClaimList\x12/\n" +
-	"\x06claims\x18\x01 \x03(\v2\x17.pillarbox.osd.v1.ClaimR\x06claims2\xd2\x14\n" +
+	"\x06claims\x18\x01 \x03(\v2\x17.pillarbox.osd.v1.ClaimR\x06claims2\xa2\x15\n" +
 	"\x03OSD\x12E\n" +
 	"\x06Lookup\x12\x1f.pillarbox.osd.v1.LookupRequest\x1a\x1a.pillarbox.osd.v1.DirEntry\x12A\n" +
 	"\aGetAttr\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a\x16.pillarbox.osd.v1.Attr\x12N\n" +
@@ -9269,7 +9373,8 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x05Usage\x12\x1e.pillarbox.osd.v1.UsageRequest\x1a\x1f.pillarbox.osd.v1.UsageResponse\x12J\n" +
 	"\x06Quotas\x12\x1e.pillarbox.osd.v1.InodeRequest\x1a .pillarbox.osd.v1.QuotasResponse\x12E\n" +
 	"\x04Hold\x12\x1d.pillarbox.osd.v1.HoldRequest\x1a\x1e.pillarbox.osd.v1.HoldResponse\x12K\n" +
-	"\x06Resume\x12\x1f.pillarbox.osd.v1.ResumeRequest\x1a .pillarbox.osd.v1.ResumeResponse\x12A\n" +
+	"\x06Resume\x12\x1f.pillarbox.osd.v1.ResumeRequest\x1a .pillarbox.osd.v1.ResumeResponse\x12N\n" +
+	"\aResults\x12 .pillarbox.osd.v1.ResultsRequest\x1a!.pillarbox.osd.v1.ResultsResponse\x12A\n" +
 	"\x06Forget\x12\x1f.pillarbox.osd.v1.ForgetRequest\x1a\x16.pillarbox.osd.v1.Done\x12C\n" +
 	"\aRelease\x12 .pillarbox.osd.v1.ReleaseRequest\x1a\x16.pillarbox.osd.v1.Done\x12D\n" +
 	"\aAcquire\x12 .pillarbox.osd.v1.AcquireRequest\x1a\x17.pillarbox.osd.v1.Grant\x12C\n" +
@@ -9314,7 +9419,7 @@ func file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP() []byte {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescData
 }
 
-var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
+var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
 var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*ScrubRequest)(nil),         // 0: pillarbox.osd.v1.ScrubRequest
 	(*Scrubbed)(nil),             // 1: pillarbox.osd.v1.Scrubbed
@@ -9394,76 +9499,79 @@ var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*HoldRequest)(nil),          // 75: pillarbox.osd.v1.HoldRequest
 	(*ResumeRequest)(nil),        // 76: pillarbox.osd.v1.ResumeRequest
 	(*ResumeResponse)(nil),       // 77: pillarbox.osd.v1.ResumeResponse
-	(*ForgetRequest)(nil),        // 78: pillarbox.osd.v1.ForgetRequest
-	(*ReleaseRequest)(nil),       // 79: pillarbox.osd.v1.ReleaseRequest
-	(*AcquireRequest)(nil),       // 80: pillarbox.osd.v1.AcquireRequest
-	(*Grant)(nil),                // 81: pillarbox.osd.v1.Grant
-	(*HeldLock)(nil),             // 82: pillarbox.osd.v1.HeldLock
-	(*FileLock)(nil),             // 83: pillarbox.osd.v1.FileLock
-	(*LockRequest)(nil),          // 84: pillarbox.osd.v1.LockRequest
-	(*WaitsRequest)(nil),         // 85: pillarbox.osd.v1.WaitsRequest
-	(*WaitsResponse)(nil),        // 86: pillarbox.osd.v1.WaitsResponse
-	(*Waiting)(nil),              // 87: pillarbox.osd.v1.Waiting
-	(*LockOwner)(nil),            // 88: pillarbox.osd.v1.LockOwner
-	(*LockAnswer)(nil),           // 89: pillarbox.osd.v1.LockAnswer
-	(*HoldResponse)(nil),         // 90: pillarbox.osd.v1.HoldResponse
-	(*FromWatcher)(nil),          // 91: pillarbox.osd.v1.FromWatcher
-	(*Ack)(nil),                  // 92: pillarbox.osd.v1.Ack
-	(*ToWatcher)(nil),            // 93: pillarbox.osd.v1.ToWatcher
-	(*Push)(nil),                 // 94: pillarbox.osd.v1.Push
-	(*Event)(nil),                // 95: pillarbox.osd.v1.Event
-	(*ChunkList)(nil),            // 96: pillarbox.osd.v1.ChunkList
-	(*WantedChunksRequest)(nil),  // 97: pillarbox.osd.v1.WantedChunksRequest
-	(*Shards)(nil),               // 98: pillarbox.osd.v1.Shards
-	(*Answers)(nil),              // 99: pillarbox.osd.v1.Answers
-	(*FetchChunkResponse)(nil),   // 100: pillarbox.osd.v1.FetchChunkResponse
-	(*MembersResponse)(nil),      // 101: pillarbox.osd.v1.MembersResponse
-	(*DigestRequest)(nil),        // 102: pillarbox.osd.v1.DigestRequest
-	(*DigestResponse)(nil),       // 103: pillarbox.osd.v1.DigestResponse
-	(*KeySum)(nil),               // 104: pillarbox.osd.v1.KeySum
-	(*ReplaceRequest)(nil),       // 105: pillarbox.osd.v1.ReplaceRequest
-	(*GroupPieces)(nil),          // 106: pillarbox.osd.v1.GroupPieces
-	(*GroupPiece)(nil),           // 107: pillarbox.osd.v1.GroupPiece
-	(*GroupHead)(nil),            // 108: pillarbox.osd.v1.GroupHead
-	(*SnapshotRequest)(nil),      // 109: pillarbox.osd.v1.SnapshotRequest
-	(*ItemBounds)(nil),           // 110: pillarbox.osd.v1.ItemBounds
-	(*SnapshotResponse)(nil),     // 111: pillarbox.osd.v1.SnapshotResponse
-	(*VolumeSum)(nil),            // 112: pillarbox.osd.v1.VolumeSum
-	(*ItemRange)(nil),            // 113: pillarbox.osd.v1.ItemRange
-	(*Item)(nil),                 // 114: pillarbox.osd.v1.Item
-	(*RaftBatch)(nil),            // 115: pillarbox.osd.v1.RaftBatch
-	(*RaftMessage)(nil),          // 116: pillarbox.osd.v1.RaftMessage
-	(*Beat)(nil),                 // 117: pillarbox.osd.v1.Beat
-	(*ColdFilesRequest)(nil),     // 118: pillarbox.osd.v1.ColdFilesRequest
-	(*ColdFile)(nil),             // 119: pillarbox.osd.v1.ColdFile
-	(*ColdFilesResponse)(nil),    // 120: pillarbox.osd.v1.ColdFilesResponse
-	(*RelocateRequest)(nil),      // 121: pillarbox.osd.v1.RelocateRequest
-	(*ActivityRequest)(nil),      // 122: pillarbox.osd.v1.ActivityRequest
-	(*ActivitySample)(nil),       // 123: pillarbox.osd.v1.ActivitySample
-	(*ActivityCounts)(nil),       // 124: pillarbox.osd.v1.ActivityCounts
-	(*ClaimsRequest)(nil),        // 125: pillarbox.osd.v1.ClaimsRequest
-	(*Claim)(nil),                // 126: pillarbox.osd.v1.Claim
-	(*ClaimList)(nil),            // 127: pillarbox.osd.v1.ClaimList
-	nil,                          // 128: pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
-	(*Bundle_Dir)(nil),           // 129: pillarbox.osd.v1.Bundle.Dir
-	(*Bundle_File)(nil),          // 130: pillarbox.osd.v1.Bundle.File
-	(*Bundle_Body)(nil),          // 131: pillarbox.osd.v1.Bundle.Body
-	nil,                          // 132: pillarbox.osd.v1.ActivitySample.AccountsEntry
-	nil,                          // 133: pillarbox.osd.v1.ActivitySample.ClientsEntry
-	(*raftpb.ConfState)(nil),     // 134: raftpb.ConfState
-	(*raftpb.Message)(nil),       // 135: raftpb.Message
+	(*ResultsRequest)(nil),       // 78: pillarbox.osd.v1.ResultsRequest
+	(*ResultsResponse)(nil),      // 79: pillarbox.osd.v1.ResultsResponse
+	(*ForgetRequest)(nil),        // 80: pillarbox.osd.v1.ForgetRequest
+	(*ReleaseRequest)(nil),       // 81: pillarbox.osd.v1.ReleaseRequest
+	(*AcquireRequest)(nil),       // 82: pillarbox.osd.v1.AcquireRequest
+	(*Grant)(nil),                // 83: pillarbox.osd.v1.Grant
+	(*HeldLock)(nil),             // 84: pillarbox.osd.v1.HeldLock
+	(*FileLock)(nil),             // 85: pillarbox.osd.v1.FileLock
+	(*LockRequest)(nil),          // 86: pillarbox.osd.v1.LockRequest
+	(*WaitsRequest)(nil),         // 87: pillarbox.osd.v1.WaitsRequest
+	(*WaitsResponse)(nil),        // 88: pillarbox.osd.v1.WaitsResponse
+	(*Waiting)(nil),              // 89: pillarbox.osd.v1.Waiting
+	(*LockOwner)(nil),            // 90: pillarbox.osd.v1.LockOwner
+	(*LockAnswer)(nil),           // 91: pillarbox.osd.v1.LockAnswer
+	(*HoldResponse)(nil),         // 92: pillarbox.osd.v1.HoldResponse
+	(*FromWatcher)(nil),          // 93: pillarbox.osd.v1.FromWatcher
+	(*Ack)(nil),                  // 94: pillarbox.osd.v1.Ack
+	(*ToWatcher)(nil),            // 95: pillarbox.osd.v1.ToWatcher
+	(*Push)(nil),                 // 96: pillarbox.osd.v1.Push
+	(*Event)(nil),                // 97: pillarbox.osd.v1.Event
+	(*ChunkList)(nil),            // 98: pillarbox.osd.v1.ChunkList
+	(*WantedChunksRequest)(nil),  // 99: pillarbox.osd.v1.WantedChunksRequest
+	(*Shards)(nil),               // 100: pillarbox.osd.v1.Shards
+	(*Answers)(nil),              // 101: pillarbox.osd.v1.Answers
+	(*FetchChunkResponse)(nil),   // 102: pillarbox.osd.v1.FetchChunkResponse
+	(*MembersResponse)(nil),      // 103: pillarbox.osd.v1.MembersResponse
+	(*DigestRequest)(nil),        // 104: pillarbox.osd.v1.DigestRequest
+	(*DigestResponse)(nil),       // 105: pillarbox.osd.v1.DigestResponse
+	(*KeySum)(nil),               // 106: pillarbox.osd.v1.KeySum
+	(*ReplaceRequest)(nil),       // 107: pillarbox.osd.v1.ReplaceRequest
+	(*GroupPieces)(nil),          // 108: pillarbox.osd.v1.GroupPieces
+	(*GroupPiece)(nil),           // 109: pillarbox.osd.v1.GroupPiece
+	(*GroupHead)(nil),            // 110: pillarbox.osd.v1.GroupHead
+	(*SnapshotRequest)(nil),      // 111: pillarbox.osd.v1.SnapshotRequest
+	(*ItemBounds)(nil),           // 112: pillarbox.osd.v1.ItemBounds
+	(*SnapshotResponse)(nil),     // 113: pillarbox.osd.v1.SnapshotResponse
+	(*VolumeSum)(nil),            // 114: pillarbox.osd.v1.VolumeSum
+	(*ItemRange)(nil),            // 115: pillarbox.osd.v1.ItemRange
+	(*Item)(nil),                 // 116: pillarbox.osd.v1.Item
+	(*RaftBatch)(nil),            // 117: pillarbox.osd.v1.RaftBatch
+	(*RaftMessage)(nil),          // 118: pillarbox.osd.v1.RaftMessage
+	(*Beat)(nil),                 // 119: pillarbox.osd.v1.Beat
+	(*ColdFilesRequest)(nil),     // 120: pillarbox.osd.v1.ColdFilesRequest
+	(*ColdFile)(nil),             // 121: pillarbox.osd.v1.ColdFile
+	(*ColdFilesResponse)(nil),    // 122: pillarbox.osd.v1.ColdFilesResponse
+	(*RelocateRequest)(nil),      // 123: pillarbox.osd.v1.RelocateRequest
+	(*ActivityRequest)(nil),      // 124: pillarbox.osd.v1.ActivityRequest
+	(*ActivitySample)(nil),       // 125: pillarbox.osd.v1.ActivitySample
+	(*ActivityCounts)(nil),       // 126: pillarbox.osd.v1.ActivityCounts
+	(*ClaimsRequest)(nil),        // 127: pillarbox.osd.v1.ClaimsRequest
+	(*Claim)(nil),                // 128: pillarbox.osd.v1.Claim
+	(*ClaimList)(nil),            // 129: pillarbox.osd.v1.ClaimList
+	nil,                          // 130: pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
+	(*Bundle_Dir)(nil),           // 131: pillarbox.osd.v1.Bundle.Dir
+	(*Bundle_File)(nil),          // 132: pillarbox.osd.v1.Bundle.File
+	(*Bundle_Body)(nil),          // 133: pillarbox.osd.v1.Bundle.Body
+	nil,                          // 134: pillarbox.osd.v1.ResultsResponse.ResultsEntry
+	nil,                          // 135: pillarbox.osd.v1.ActivitySample.AccountsEntry
+	nil,                          // 136: pillarbox.osd.v1.ActivitySample.ClientsEntry
+	(*raftpb.ConfState)(nil),     // 137: raftpb.ConfState
+	(*raftpb.Message)(nil),       // 138: raftpb.Message
 }
 var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	2,   // 0: pillarbox.osd.v1.Scrubbed.replicas:type_name -> pillarbox.osd.v1.Differing
-	128, // 1: pillarbox.osd.v1.Scrubbed.files_checked:type_name -> pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
+	130, // 1: pillarbox.osd.v1.Scrubbed.files_checked:type_name -> pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
 	4,   // 2: pillarbox.osd.v1.Failure.leader:type_name -> pillarbox.osd.v1.Leader
 	10,  // 3: pillarbox.osd.v1.DirEntry.attr:type_name -> pillarbox.osd.v1.Attr
 	9,   // 4: pillarbox.osd.v1.ReadDirResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
 	9,   // 5: pillarbox.osd.v1.ReadDirRangeResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
 	21,  // 6: pillarbox.osd.v1.ExtentsResponse.extents:type_name -> pillarbox.osd.v1.Extent
 	22,  // 7: pillarbox.osd.v1.Extent.chunk:type_name -> pillarbox.osd.v1.ChunkID
-	129, // 8: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
-	130, // 9: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
+	131, // 8: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
+	132, // 9: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
 	10,  // 10: pillarbox.osd.v1.Bundle.attr:type_name -> pillarbox.osd.v1.Attr
 	22,  // 11: pillarbox.osd.v1.ReadChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
 	22,  // 12: pillarbox.osd.v1.PutChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
@@ -9512,162 +9620,166 @@ var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	70,  // 55: pillarbox.osd.v1.TrashEntry.id:type_name -> pillarbox.osd.v1.TrashID
 	10,  // 56: pillarbox.osd.v1.TrashEntry.attr:type_name -> pillarbox.osd.v1.Attr
 	73,  // 57: pillarbox.osd.v1.TrashResponse.entries:type_name -> pillarbox.osd.v1.TrashEntry
-	82,  // 58: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
-	83,  // 59: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
-	83,  // 60: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
-	87,  // 61: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
-	88,  // 62: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
-	88,  // 63: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
-	83,  // 64: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
-	92,  // 65: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
-	82,  // 66: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
-	94,  // 67: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
-	95,  // 68: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
-	10,  // 69: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
-	22,  // 70: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 71: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
-	104, // 72: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
-	107, // 73: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
-	108, // 74: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
-	134, // 75: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
-	6,   // 76: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
-	110, // 77: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
-	110, // 78: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
-	96,  // 79: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
-	27,  // 80: pillarbox.osd.v1.SnapshotRequest.changed:type_name -> pillarbox.osd.v1.ChangesRequest
-	96,  // 81: pillarbox.osd.v1.SnapshotRequest.plan:type_name -> pillarbox.osd.v1.ChunkList
-	5,   // 82: pillarbox.osd.v1.SnapshotRequest.ready:type_name -> pillarbox.osd.v1.Done
-	107, // 83: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
-	113, // 84: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
-	114, // 85: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
-	112, // 86: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
-	22,  // 87: pillarbox.osd.v1.SnapshotResponse.ready:type_name -> pillarbox.osd.v1.ChunkID
-	116, // 88: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
-	135, // 89: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
-	115, // 90: pillarbox.osd.v1.Beat.responses:type_name -> pillarbox.osd.v1.RaftBatch
-	21,  // 91: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
-	119, // 92: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
-	42,  // 93: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
-	48,  // 94: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
-	124, // 95: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
-	132, // 96: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
-	133, // 97: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
-	126, // 98: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
-	9,   // 99: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
-	21,  // 100: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
-	131, // 101: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
-	22,  // 102: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
-	124, // 103: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
-	124, // 104: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
-	8,   // 105: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
-	7,   // 106: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
-	11,  // 107: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
-	13,  // 108: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
-	7,   // 109: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
-	16,  // 110: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
-	7,   // 111: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
-	19,  // 112: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
-	7,   // 113: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
-	6,   // 114: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
-	25,  // 115: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
-	72,  // 116: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
-	26,  // 117: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
-	41,  // 118: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
-	44,  // 119: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
-	118, // 120: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
-	121, // 121: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
-	6,   // 122: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
-	30,  // 123: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
-	32,  // 124: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
-	32,  // 125: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
-	33,  // 126: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
-	122, // 127: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
-	35,  // 128: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
-	7,   // 129: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
-	75,  // 130: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
-	76,  // 131: pillarbox.osd.v1.OSD.Resume:input_type -> pillarbox.osd.v1.ResumeRequest
-	78,  // 132: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
-	79,  // 133: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
-	80,  // 134: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
-	84,  // 135: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
-	85,  // 136: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
-	27,  // 137: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
-	6,   // 138: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
-	91,  // 139: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
-	96,  // 140: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
-	96,  // 141: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
-	22,  // 142: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
-	96,  // 143: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
-	97,  // 144: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	97,  // 145: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	6,   // 146: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
-	125, // 147: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
-	6,   // 148: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
-	109, // 149: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	102, // 150: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
-	105, // 151: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
-	6,   // 152: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
-	39,  // 153: pillarbox.osd.v1.Peer.TrashWeight:input_type -> pillarbox.osd.v1.TrashWeightRequest
-	115, // 154: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
-	109, // 155: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	0,   // 156: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
-	9,   // 157: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
-	10,  // 158: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
-	12,  // 159: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
-	14,  // 160: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
-	15,  // 161: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
-	17,  // 162: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
-	18,  // 163: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
-	20,  // 164: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
-	23,  // 165: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
-	24,  // 166: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
-	29,  // 167: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
-	74,  // 168: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
-	96,  // 169: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
-	43,  // 170: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
-	46,  // 171: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
-	120, // 172: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
-	43,  // 173: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
-	5,   // 174: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
-	31,  // 175: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
-	5,   // 176: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
-	5,   // 177: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
-	34,  // 178: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
-	123, // 179: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
-	36,  // 180: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
-	37,  // 181: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
-	90,  // 182: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
-	77,  // 183: pillarbox.osd.v1.OSD.Resume:output_type -> pillarbox.osd.v1.ResumeResponse
-	5,   // 184: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
-	5,   // 185: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
-	81,  // 186: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
-	89,  // 187: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
-	86,  // 188: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
-	28,  // 189: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
-	106, // 190: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
-	93,  // 191: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
-	99,  // 192: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
-	98,  // 193: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
-	100, // 194: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
-	5,   // 195: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
-	99,  // 196: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
-	99,  // 197: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
-	101, // 198: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
-	127, // 199: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
-	106, // 200: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
-	111, // 201: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	103, // 202: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
-	5,   // 203: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
-	5,   // 204: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
-	40,  // 205: pillarbox.osd.v1.Peer.TrashWeight:output_type -> pillarbox.osd.v1.TrashWeightResponse
-	117, // 206: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
-	111, // 207: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	1,   // 208: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
-	157, // [157:209] is the sub-list for method output_type
-	105, // [105:157] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	84,  // 58: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
+	134, // 59: pillarbox.osd.v1.ResultsResponse.results:type_name -> pillarbox.osd.v1.ResultsResponse.ResultsEntry
+	85,  // 60: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
+	85,  // 61: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
+	89,  // 62: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
+	90,  // 63: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
+	90,  // 64: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
+	85,  // 65: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
+	94,  // 66: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
+	84,  // 67: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
+	96,  // 68: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
+	97,  // 69: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
+	10,  // 70: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
+	22,  // 71: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 72: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
+	106, // 73: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
+	109, // 74: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
+	110, // 75: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
+	137, // 76: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
+	6,   // 77: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
+	112, // 78: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
+	112, // 79: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
+	98,  // 80: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
+	27,  // 81: pillarbox.osd.v1.SnapshotRequest.changed:type_name -> pillarbox.osd.v1.ChangesRequest
+	98,  // 82: pillarbox.osd.v1.SnapshotRequest.plan:type_name -> pillarbox.osd.v1.ChunkList
+	5,   // 83: pillarbox.osd.v1.SnapshotRequest.ready:type_name -> pillarbox.osd.v1.Done
+	109, // 84: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
+	115, // 85: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
+	116, // 86: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
+	114, // 87: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
+	22,  // 88: pillarbox.osd.v1.SnapshotResponse.ready:type_name -> pillarbox.osd.v1.ChunkID
+	118, // 89: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
+	138, // 90: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
+	117, // 91: pillarbox.osd.v1.Beat.responses:type_name -> pillarbox.osd.v1.RaftBatch
+	21,  // 92: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
+	121, // 93: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
+	42,  // 94: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
+	48,  // 95: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
+	126, // 96: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
+	135, // 97: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
+	136, // 98: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
+	128, // 99: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
+	9,   // 100: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
+	21,  // 101: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
+	133, // 102: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
+	22,  // 103: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
+	43,  // 104: pillarbox.osd.v1.ResultsResponse.ResultsEntry.value:type_name -> pillarbox.osd.v1.Result
+	126, // 105: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	126, // 106: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	8,   // 107: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
+	7,   // 108: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
+	11,  // 109: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
+	13,  // 110: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
+	7,   // 111: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
+	16,  // 112: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
+	7,   // 113: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
+	19,  // 114: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
+	7,   // 115: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
+	6,   // 116: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
+	25,  // 117: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
+	72,  // 118: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
+	26,  // 119: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
+	41,  // 120: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
+	44,  // 121: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
+	120, // 122: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
+	123, // 123: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
+	6,   // 124: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
+	30,  // 125: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
+	32,  // 126: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
+	32,  // 127: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
+	33,  // 128: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
+	124, // 129: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
+	35,  // 130: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
+	7,   // 131: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
+	75,  // 132: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
+	76,  // 133: pillarbox.osd.v1.OSD.Resume:input_type -> pillarbox.osd.v1.ResumeRequest
+	78,  // 134: pillarbox.osd.v1.OSD.Results:input_type -> pillarbox.osd.v1.ResultsRequest
+	80,  // 135: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
+	81,  // 136: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
+	82,  // 137: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
+	86,  // 138: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
+	87,  // 139: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
+	27,  // 140: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
+	6,   // 141: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
+	93,  // 142: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
+	98,  // 143: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
+	98,  // 144: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
+	22,  // 145: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
+	98,  // 146: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
+	99,  // 147: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	99,  // 148: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	6,   // 149: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
+	127, // 150: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
+	6,   // 151: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
+	111, // 152: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	104, // 153: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
+	107, // 154: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
+	6,   // 155: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
+	39,  // 156: pillarbox.osd.v1.Peer.TrashWeight:input_type -> pillarbox.osd.v1.TrashWeightRequest
+	117, // 157: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
+	111, // 158: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	0,   // 159: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
+	9,   // 160: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
+	10,  // 161: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
+	12,  // 162: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
+	14,  // 163: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
+	15,  // 164: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
+	17,  // 165: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
+	18,  // 166: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
+	20,  // 167: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
+	23,  // 168: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
+	24,  // 169: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
+	29,  // 170: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
+	74,  // 171: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
+	98,  // 172: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
+	43,  // 173: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
+	46,  // 174: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
+	122, // 175: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
+	43,  // 176: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
+	5,   // 177: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
+	31,  // 178: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
+	5,   // 179: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
+	5,   // 180: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
+	34,  // 181: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
+	125, // 182: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
+	36,  // 183: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
+	37,  // 184: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
+	92,  // 185: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
+	77,  // 186: pillarbox.osd.v1.OSD.Resume:output_type -> pillarbox.osd.v1.ResumeResponse
+	79,  // 187: pillarbox.osd.v1.OSD.Results:output_type -> pillarbox.osd.v1.ResultsResponse
+	5,   // 188: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
+	5,   // 189: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
+	83,  // 190: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
+	91,  // 191: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
+	88,  // 192: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
+	28,  // 193: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
+	108, // 194: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
+	95,  // 195: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
+	101, // 196: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
+	100, // 197: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
+	102, // 198: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
+	5,   // 199: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
+	101, // 200: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
+	101, // 201: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
+	103, // 202: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
+	129, // 203: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
+	108, // 204: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
+	113, // 205: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	105, // 206: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
+	5,   // 207: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
+	5,   // 208: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
+	40,  // 209: pillarbox.osd.v1.Peer.TrashWeight:output_type -> pillarbox.osd.v1.TrashWeightResponse
+	119, // 210: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
+	113, // 211: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	1,   // 212: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
+	160, // [160:213] is the sub-list for method output_type
+	107, // [107:160] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_osd_osdrpc_osdv1_osd_proto_init() }
@@ -9698,7 +9810,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 		(*Change_Pack)(nil),
 		(*Change_EmptyTrash)(nil),
 	}
-	file_osd_osdrpc_osdv1_osd_proto_msgTypes[109].OneofWrappers = []any{
+	file_osd_osdrpc_osdv1_osd_proto_msgTypes[111].OneofWrappers = []any{
 		(*SnapshotRequest_Open)(nil),
 		(*SnapshotRequest_Ranges)(nil),
 		(*SnapshotRequest_Items)(nil),
@@ -9714,7 +9826,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_osd_osdrpc_osdv1_osd_proto_rawDesc), len(file_osd_osdrpc_osdv1_osd_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   134,
+			NumMessages:   137,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

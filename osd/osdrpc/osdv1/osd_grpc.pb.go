@@ -51,6 +51,7 @@ const (
 	OSD_Quotas_FullMethodName       = "/pillarbox.osd.v1.OSD/Quotas"
 	OSD_Hold_FullMethodName         = "/pillarbox.osd.v1.OSD/Hold"
 	OSD_Resume_FullMethodName       = "/pillarbox.osd.v1.OSD/Resume"
+	OSD_Results_FullMethodName      = "/pillarbox.osd.v1.OSD/Results"
 	OSD_Forget_FullMethodName       = "/pillarbox.osd.v1.OSD/Forget"
 	OSD_Release_FullMethodName      = "/pillarbox.osd.v1.OSD/Release"
 	OSD_Acquire_FullMethodName      = "/pillarbox.osd.v1.OSD/Acquire"
@@ -98,6 +99,7 @@ type OSDClient interface {
 	// Hold is made under the lease that the metadata names.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
+	Results(ctx context.Context, in *ResultsRequest, opts ...grpc.CallOption) (*ResultsResponse, error)
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*Done, error)
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*Done, error)
 	Acquire(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (*Grant, error)
@@ -399,6 +401,16 @@ func (c *oSDClient) Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *oSDClient) Results(ctx context.Context, in *ResultsRequest, opts ...grpc.CallOption) (*ResultsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResultsResponse)
+	err := c.cc.Invoke(ctx, OSD_Results_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *oSDClient) Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*Done, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Done)
@@ -528,6 +540,7 @@ type OSDServer interface {
 	// Hold is made under the lease that the metadata names.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
 	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
+	Results(context.Context, *ResultsRequest) (*ResultsResponse, error)
 	Forget(context.Context, *ForgetRequest) (*Done, error)
 	Release(context.Context, *ReleaseRequest) (*Done, error)
 	Acquire(context.Context, *AcquireRequest) (*Grant, error)
@@ -630,6 +643,9 @@ func (UnimplementedOSDServer) Hold(context.Context, *HoldRequest) (*HoldResponse
 }
 func (UnimplementedOSDServer) Resume(context.Context, *ResumeRequest) (*ResumeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Resume not implemented")
+}
+func (UnimplementedOSDServer) Results(context.Context, *ResultsRequest) (*ResultsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Results not implemented")
 }
 func (UnimplementedOSDServer) Forget(context.Context, *ForgetRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Forget not implemented")
@@ -1155,6 +1171,24 @@ func _OSD_Resume_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _OSD_Results_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResultsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OSDServer).Results(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OSD_Results_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OSDServer).Results(ctx, req.(*ResultsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _OSD_Forget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ForgetRequest)
 	if err := dec(in); err != nil {
@@ -1391,6 +1425,10 @@ var OSD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Resume",
 			Handler:    _OSD_Resume_Handler,
+		},
+		{
+			MethodName: "Results",
+			Handler:    _OSD_Results_Handler,
 		},
 		{
 			MethodName: "Forget",

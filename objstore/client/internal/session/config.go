@@ -57,6 +57,8 @@ type OSD interface {
 	Replay(ctx context.Context, t Token, pg uint32) error
 	// Reclaim reports the volumes in use and the locks. It returns false if the OSD has no valid lease for the session.
 	Reclaim(ctx context.Context, t Token, pg uint32, vols []objstore.VolumeID, held []locks.Held) (valid bool, err error)
+	// Resolve retires the queued changes that the group has committed.
+	Resolve(ctx context.Context, t Token, pg uint32) error
 	// Resume restores an expired lease for some volumes, or returns those that other clients have needed.
 	Resume(ctx context.Context, t Token, pg uint32, vols []objstore.VolumeID) (conflicts []objstore.VolumeID, err error)
 }

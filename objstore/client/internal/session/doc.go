@@ -29,7 +29,8 @@
 // # Fencing
 //
 // If step 4 finds that the lease has expired, other clients may have changed the volumes. The
-// Manager asks the leader to resume the lease, and learns which volumes other clients have needed.
+// Manager first asks which queued changes have committed, so that none of them is reported as lost.
+// It then asks the leader to resume the lease, and learns which volumes other clients have needed.
 // It fences those, and repeats the reclaim. If the leader cannot tell, it fences all volumes.
 //
 // A fence drops the locks, the uncommitted changes and the Watcher's buffered writes. Only

@@ -13,8 +13,8 @@ import (
 // resume asks the leader to restore an expired lease. It fences the volumes that other clients
 // have needed meanwhile. It returns false if the leader cannot tell which those are.
 func (m *Manager) resume(ctx context.Context, pg uint32, in Selector, s *stream, osd OSD, w Watcher) (bool, error) {
-	if !s.short.Load() {
-		return false, nil
+	if err := osd.Resolve(ctx, m.token(pg, s, m.cfg.Locks.Turn(pg)), pg); err != nil || !s.short.Load() {
+		return false, err
 	}
 	kept, lost := map[objstore.VolumeID]uint64{}, 0
 	for _, v := range w.Volumes(in) {

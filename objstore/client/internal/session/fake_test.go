@@ -169,6 +169,8 @@ func (o fakeOSD) Reclaim(context.Context, Token, uint32, []objstore.VolumeID, []
 	return !get(o.w, &o.w.expired), o.w.step("reclaim")
 }
 
+func (o fakeOSD) Resolve(context.Context, Token, uint32) error { return o.w.step("resolve") }
+
 func (o fakeOSD) Resume(_ context.Context, _ Token, _ uint32, vols []objstore.VolumeID) ([]objstore.VolumeID, error) {
 	if err := o.w.step("resume"); err != nil {
 		return nil, err

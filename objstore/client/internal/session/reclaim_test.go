@@ -12,7 +12,7 @@ import (
 // The parts of a reclaim.
 var (
 	reportSteps = []string{"invalidate cache", "invalidate watcher", "end delegation", "begin turn", "replay", "reclaim"}
-	fenceSteps  = []string{"expire locks", "discard changes", "discard buffers", "clear lost locks"}
+	fenceSteps  = []string{"resolve", "expire locks", "discard changes", "discard buffers", "clear lost locks"}
 	finishSteps = []string{"invalidate cache", "interrupted"}
 )
 

@@ -21,7 +21,7 @@
 //	created          ordered    The leader acknowledges it before commit.
 //	unsent           ordered    The leader responds to its batch or to its replay.
 //	unsent, ordered  committed  The leader commits it or a later change.
-//	unsent, ordered  lost       The lease expires.
+//	unsent, ordered  lost       The lease expires, and the leader has no result for it.
 //
 // A failover changes no state: Replay sends the unsent and the ordered changes. If the
 // leader's result differs from the acknowledged one, the change is reported as lost but

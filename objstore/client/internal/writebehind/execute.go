@@ -52,7 +52,7 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 		w = g.addWaiter(id, c.pos, ordered)
 	}
 	if w != nil {
-		w.author = true
+		w.author, w.names = true, objstore.DirsOf(ch)[0] != 0
 	}
 	wake := len(g.unsent) == 1 || g.batchReady()
 	q.mu.Unlock()

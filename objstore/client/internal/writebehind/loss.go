@@ -28,16 +28,57 @@ func (q *Queue) countLoss(c *change) {
 	q.losses[vol] = Loss{Times: q.losses[vol].Times + 1, Last: time.Now()}
 }
 
+// Resolve retires those of a group's changes that have committed without the client's knowledge. It
+// must precede Discard, which would report them as lost. Stored returns committed results by request number.
+func (q *Queue) Resolve(pg uint32, stored func(seqs []uint64) (map[uint64]objstore.Result, error)) error {
+	q.mu.Lock()
+	g := q.group(pg)
+	seqs := make([]uint64, len(g.changes))
+	for i, c := range g.changes {
+		seqs[i] = c.seq
+	}
+	q.mu.Unlock()
+	if len(seqs) == 0 {
+		return nil
+	}
+	results, err := stored(seqs)
+	if err != nil {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	applied := g.take(func(c *change) bool {
+		r, ok := results[c.seq]
+		return ok && r.Attr.Ino == c.ino
+	})
+	for _, c := range applied {
+		q.move(g, c, committed)
+	}
+	rare.HitIf(rare.ChangesResolved, len(applied) > 0)
+	g.release(nil, func(w *waiter) bool {
+		if w.author && slices.ContainsFunc(applied, func(c *change) bool { return c.pos == w.pos }) {
+			return true
+		}
+		return !slices.ContainsFunc(g.changes, func(c *change) bool { return c.pos <= w.pos && c.op.Volume() == w.vol })
+	})
+	g.retargetWaiters()
+	return nil
+}
+
+// take removes and returns the matching changes. It needs mu.
+func (g *group) take(match func(*change) bool) (taken []*change) {
+	g.changes, taken = partition(g.changes, match)
+	g.unsent = slices.DeleteFunc(g.unsent, match)
+	return taken
+}
+
 // Discard drops the uncommitted changes of some volumes of a group, after their lease has
 // expired. Waiting callers receive Fenced.
 func (q *Queue) Discard(pg uint32, in func(objstore.VolumeID) bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	g := q.group(pg)
-	selected := func(c *change) bool { return in(c.op.Volume()) }
-	var dropped []*change
-	g.changes, dropped = partition(g.changes, selected)
-	g.unsent = slices.DeleteFunc(g.unsent, selected)
+	dropped := g.take(func(c *change) bool { return in(c.op.Volume()) })
 	for _, c := range dropped {
 		q.countLoss(c)
 		q.move(g, c, lost)

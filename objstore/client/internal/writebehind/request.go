@@ -76,6 +76,9 @@ func (r *Request) admit(ctx context.Context, id objstore.VolumeID, wanted objsto
 // Level returns the durability level to ask the leader for.
 func (r *Request) Level() objstore.Promise { return r.level }
 
+// Seq returns the request number.
+func (r *Request) Seq() uint64 { return r.seq }
+
 // Group returns the placement group of the last attempt, or the volume's group before the first.
 func (r *Request) Group() uint32 { return r.group.pg }
 
@@ -114,7 +117,7 @@ func (r *Request) Record(res objstore.Result) error {
 	return nil
 }
 
-// RequireCommit raises the level to Committed, after the leader has responded with Shared.
+// RequireCommit raises the level to Committed, as after the response Shared.
 func (r *Request) RequireCommit() {
 	r.q.mu.Lock()
 	defer r.q.mu.Unlock()

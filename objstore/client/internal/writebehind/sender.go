@@ -133,7 +133,7 @@ func (q *Queue) dispatch(g *group, commit, awaited bool) error {
 		q.mu.Lock()
 		if err != nil {
 			g.commitRequested = 0
-			g.release(err, everyWaiter)
+			g.release(err, func(w *waiter) bool { return !w.names }) // the changes stay queued, and may still be applied
 		} else if commit {
 			q.retire(g, countUpTo(g.changes, upTo))
 		}

@@ -16,6 +16,7 @@ type waiter struct {
 	until  changeState       // ordered or committed
 	vol    objstore.VolumeID // the waiter follows this volume through a split
 	author bool              // the caller made the change at pos
+	names  bool              // that change affects a name, so its result must match its effect
 	urgent bool              // a program waits
 	done   chan error
 }
@@ -36,8 +37,6 @@ func (g *group) release(err error, match func(*waiter) bool) {
 		return true
 	})
 }
-
-func everyWaiter(*waiter) bool { return true }
 
 // wait wakes the sender and returns the waiter's result. The caller must not hold mu.
 func (q *Queue) wait(ctx context.Context, g *group, w *waiter) error {
