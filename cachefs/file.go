@@ -74,6 +74,10 @@ type Handle struct {
 	lost  atomic.Uint64 // of the volume, as last told; see Leaser.Lost
 	wrote atomic.Bool
 
+	createdData bool          // it has created the file, which is not a lock file
+	changes     atomic.Uint64 // counts that creation and its writes
+	synced      atomic.Uint64 // of changes, at the last Fsync
+
 	stream *stream
 }
 
@@ -145,13 +149,17 @@ func (h *Handle) Fsync(ctx context.Context) error {
 	}
 	f.syncs.Add(1)
 	defer f.syncs.Add(-1)
+	changes := h.changes.Load()
 	f.commitMu.Lock()
 	did, err := f.flushLocked(ctx, objstore.Committed)
 	f.commitMu.Unlock()
 	if err == nil && !did {
 		err = f.fs.store.Sync(ctx, f.ino.Volume())
 	}
-	return errors.Join(err, h.fenced(), h.gone(true))
+	if err = errors.Join(err, h.fenced(), h.gone(true)); err == nil {
+		h.synced.Store(changes)
+	}
+	return err
 }
 
 // load makes the file's size known, from a if that is not nil. keep: the file
@@ -333,6 +341,7 @@ func (h *Handle) accept(ctx context.Context, p []byte, off uint64, o WriteOption
 		}
 	}
 	h.wrote.Store(true)
+	h.changes.Add(1)
 	f.oldPages = false
 	// A chunk that is stored and never named keeps its room until the session ends: it has
 	// to be named before more writes hide all of it.

@@ -35,11 +35,19 @@ func (m *mutableFiles) add(ino objstore.Ino) {
 
 // mark returns the context in which the store chooses a file's pool.
 func (m *mutableFiles) mark(ctx context.Context, ino objstore.Ino) context.Context {
+	if !m.has(ino) {
+		return ctx
+	}
+	return mutable.Mark(ctx)
+}
+
+// has counts as a use of the inode.
+func (m *mutableFiles) has(ino objstore.Ino) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.recent[ino] && !m.older[ino] {
-		return ctx
+		return false
 	}
 	m.add(ino)
-	return mutable.Mark(ctx)
+	return true
 }

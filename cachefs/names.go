@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
@@ -124,6 +125,7 @@ func (fs *FS) MakeAccount(ctx context.Context, c objstore.Create) (objstore.Attr
 // Create makes a regular file and opens it. Without a name it is purged at its
 // last release, unless linked before.
 func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Handle, error) {
+	losses, _ := fs.lost(c.Parent.Volume()) // first, because a loss may include this creation
 	r, err := fs.store.Apply(ctx, c, fs.promise())
 	if err != nil {
 		return objstore.Attr{}, nil, err
@@ -133,6 +135,10 @@ func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Ha
 	h, err := fs.open(ctx, r.Attr.Ino, &r.Attr)
 	if err != nil {
 		return objstore.Attr{}, nil, err
+	}
+	h.lost.Store(losses)
+	if h.createdData = !maildir.IsLockName(c.Name); h.createdData {
+		h.changes.Add(1)
 	}
 	h.f.isNew.Store(!quota.Exempt(c))
 	h.f.incoming.Store(incomingName.MatchString(c.Name))

@@ -159,7 +159,7 @@ func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	var err error
 	if r.shared { // a write-behind change dies with the process
-		err = h.Flush(r.ctx)
+		err = h.FlushDurably(r.ctx)
 	} else {
 		err = h.sync(func() error { return h.Flush(r.ctx) })
 	}
