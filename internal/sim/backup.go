@@ -102,7 +102,7 @@ func (s *simulation) checkRestored(e expectation, root string) error {
 		if err != nil {
 			return err
 		}
-		s.model.checkBody(msg, data, reader)
+		s.model.checkBody(msg, e.before[msg].complete, data, reader)
 	}
 	data, err := os.ReadFile(filepath.Join(root, logName))
 	if err == nil {

@@ -25,6 +25,8 @@ type config struct {
 
 	Affinity float64 // the probability that a worker uses its host's own account
 
+	StallsOnly bool // see injectStalls
+
 	Admin adminPlan // zero in a run whose faults all heal
 }
 
@@ -60,6 +62,8 @@ func drawConfig(seed uint64) config {
 	c.Losses = c.History && chance(r, 0.9)
 	if seed%adminEvery == 0 {
 		c.planAdmin(stream(seed, "plan"))
+	} else if seed%stallsEvery == 0 {
+		c.StallsOnly, c.Timeout, c.StandbyOSDs = true, 30*time.Second, 0
 	}
 	return c
 }

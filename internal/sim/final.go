@@ -66,7 +66,7 @@ func (w *worker) verify(a *account, _ *rand.Rand) (string, error) {
 		if err != nil {
 			return msg.id, err
 		}
-		w.model.checkBody(msg, data, w.name)
+		w.model.checkBody(msg, msg.complete, data, w.name)
 	}
 	data, err := w.proc.readFile(a.log)
 	if err == nil {

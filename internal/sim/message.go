@@ -31,6 +31,7 @@ type message struct {
 
 	durable, acked, attempted stage
 	ackedBy                   origin
+	possible                  stage // attempted, without the changes that have failed for certain
 
 	busy bool
 }
@@ -98,8 +99,14 @@ func (m *model) created(msg *message, p *process, ino objstore.Ino, before *mess
 	}
 }
 
-func (m *model) attempt(msg *message, s stage) {
-	m.update(func() { msg.attempted = max(msg.attempted, s) })
+// attempt precedes a change. Call refused if its result says that it has no effect. Listings may
+// still have shown it, because a mount executes a delegated change before the call returns.
+func (m *model) attempt(msg *message, s stage) (refused func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	before := msg.possible
+	msg.attempted, msg.possible = max(msg.attempted, s), max(before, s)
+	return func() { m.update(func() { msg.possible = before }) }
 }
 
 func (m *model) acknowledge(msg *message, s stage, by origin) {
@@ -113,12 +120,12 @@ func (m *model) synced(msg *message) { m.update(func() { msg.durable = msg.acked
 func (m *model) observed(msg *message, s stage, p *process) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if s == undelivered && msg.attempted == msg.deleted {
+	if s == undelivered && msg.possible == msg.deleted {
 		s = msg.deleted
 	}
 	switch {
-	case s < msg.durable || s > msg.attempted:
-		m.fail(msg.id, "%s finds %s at stage %d, but stage %d is durable and stage %d is the last that was attempted", p.name, msg.id, s, msg.durable, msg.attempted)
+	case s < msg.durable || s > msg.possible:
+		m.fail(msg.id, "%s finds %s at stage %d, but stage %d is durable and stage %d is the last that may have been reached", p.name, msg.id, s, msg.durable, msg.possible)
 	case s < msg.acked:
 		m.losses = append(m.losses, loss{msg.ackedBy, msg.id})
 		msg.acked = msg.durable
@@ -127,12 +134,10 @@ func (m *model) observed(msg *message, s stage, p *process) {
 	}
 }
 
-// checkBody compares what was read with what was written. A message that was never
-// synced may lack its body.
-func (m *model) checkBody(msg *message, data []byte, reader string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if !bytes.Equal(data, msg.body) && (msg.complete || !bytes.HasPrefix(msg.body, data)) {
+// checkBody compares what was read with what was written. A message may lack a part of its body
+// unless it was complete before the read or the copy began.
+func (m *model) checkBody(msg *message, complete bool, data []byte, reader string) {
+	if !bytes.Equal(data, msg.body) && (complete || !bytes.HasPrefix(msg.body, data)) {
 		m.fail(msg.id, "%s reads %d bytes from %s that differ from the %d bytes written", reader, len(data), msg.id, len(msg.body))
 	}
 }

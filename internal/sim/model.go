@@ -8,10 +8,11 @@ import (
 
 // model knows what the store has promised, following docs/design/consistency.md:
 //
-//   - A synced change is never lost.
+//   - A synced change is never lost, nor is a file that was created and closed.
 //   - An acknowledged change is visible on every host. It may be lost only if its mount
 //     is killed or reports the loss, and only until another host has seen it.
-//   - A change that failed may take effect at any later time, or never.
+//   - A change of names that fails has no effect, unless it has used the full timeout or its mount
+//     is killed. Such a change, and a failed write, may take effect at any later time.
 //
 // Its methods are safe for concurrent use.
 type model struct {

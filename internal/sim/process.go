@@ -311,7 +311,7 @@ func (f *file) unlock(owner uint64) error {
 }
 
 func (f *file) close() error {
-	flushed := f.call(func(ctx context.Context, h *cachefs.Handle) error { return h.Flush(ctx) })
+	flushed := f.call(func(ctx context.Context, h *cachefs.Handle) error { return h.FlushDurably(ctx) })
 	return errors.Join(flushed, f.proc.call(func(context.Context, *cachefs.FS) error {
 		f.handle.Release()
 		f.proc.mu.Lock()

@@ -108,7 +108,11 @@ func (s *simulation) runFaults() {
 	s.startHosts()
 	finishStandby, finishShipping := s.startStandby(), s.startShipping()
 	s.phase("inject faults")
-	s.injectFaults()
+	if s.cfg.StallsOnly {
+		s.injectStalls()
+	} else {
+		s.injectFaults()
+	}
 	s.phase("all faults are healed")
 	finishStandby()
 	s.checkBackup()

@@ -257,7 +257,7 @@ func (b *standby) checkPromise(index int) {
 		for name, msg := range b.model.checkNames(e, names, true, reader) {
 			data, err := p.readFile(inos[name])
 			b.must("read "+msg.id+" at the standby", err)
-			b.model.checkBody(msg, data, reader)
+			b.model.checkBody(msg, e.before[msg].complete, data, reader)
 		}
 		data, err := p.readFile(e.account.log)
 		b.must("read a log at the standby", err)

@@ -98,6 +98,7 @@ type operation struct {
 
 var (
 	deliverOp = operation{"deliver", (*worker).deliver}
+	copyOp    = operation{"copy", (*worker).copyMessage}
 	appendOp  = operation{"append", (*worker).appendRecord}
 	changeOp  = operation{"change", (*worker).change}
 	readOp    = operation{"read", (*worker).read}
@@ -105,7 +106,7 @@ var (
 	accountOp = operation{"create and remove an account", (*worker).churnAccount}
 
 	operationMix = []operation{
-		deliverOp, deliverOp, deliverOp, deliverOp, deliverOp, appendOp, appendOp, appendOp, appendOp,
+		deliverOp, deliverOp, deliverOp, deliverOp, copyOp, appendOp, appendOp, appendOp, appendOp,
 		changeOp, changeOp, changeOp, changeOp, changeOp, changeOp, readOp, readOp, readOp, listOp, accountOp,
 	}
 )
@@ -149,7 +150,7 @@ func (w *worker) do(op operation, a *account) error {
 
 // explained reports whether an error is one that an outage or a limit may cause.
 func (s *simulation) explained(err error) bool {
-	return errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.Fenced) ||
+	return s.cfg.isOutage(err) ||
 		errors.Is(err, objstore.Quota) && s.cfg.Quota || errors.Is(err, objstore.NoSpace) && s.diskFilled.Load()
 }
 
@@ -176,21 +177,23 @@ func (w *worker) deliver(a *account, r *rand.Rand) (string, error) {
 	defer w.model.release(msg)
 	postfix := chance(r, 0.5)
 	fsync, tmp := postfix || chance(r, 0.6), entry{a.tmp, msg.id}
-	err := w.writeMessage(msg, tmp, fsync, r)
+	f, err := w.createMessage(msg, tmp)
+	if err == nil {
+		err = w.writeMessage(msg, f, fsync, r)
+	}
 	did := fmt.Sprintf("%s to %s (inode %v, %d bytes, link %t, fsync %t)", msg.id, a.name, msg.ino, len(msg.body), postfix, fsync)
 	if err != nil {
 		return did, err
 	}
-	w.model.attempt(msg, delivered)
 	if postfix {
-		if err := p.link(msg.ino, msg.entry(delivered)); err != nil {
+		if err := w.advance(msg, delivered, func() error { return p.link(msg.ino, msg.entry(delivered)) }); err != nil {
 			return did, err
 		}
 		w.model.acknowledge(msg, delivered, by)
 		w.model.synced(msg)
 		return did, p.remove(tmp, false)
 	}
-	if err := p.rename(tmp, msg.entry(delivered)); err != nil {
+	if err := w.advance(msg, delivered, func() error { return p.rename(tmp, msg.entry(delivered)) }); err != nil {
 		return did, err
 	}
 	w.model.acknowledge(msg, delivered, by)
@@ -198,29 +201,63 @@ func (w *worker) deliver(a *account, r *rand.Rand) (string, error) {
 	if err := syncDir(); err != nil {
 		return did, err
 	}
-	w.model.update(func() { msg.complete = true })
 	w.model.synced(msg)
 	return did, nil
 }
 
-func (w *worker) writeMessage(msg *message, tmp entry, fsync bool, r *rand.Rand) error {
-	newest := w.model.newest(msg.account)
-	f, err := w.proc.create(tmp)
-	if err != nil {
+// copyMessage stores a message as cp does: under its final name, and without a sync.
+func (w *worker) copyMessage(a *account, r *rand.Rand) (string, error) {
+	by := originOf(w.proc, a)
+	msg := w.model.addMessage(a, w.nextID(), content(r, messageSize(r)), delivered+1+stage(r.IntN(5)))
+	defer w.model.release(msg)
+	var f *file
+	err := w.advance(msg, delivered, func() (err error) {
+		f, err = w.createMessage(msg, msg.entry(delivered))
 		return err
+	})
+	if err == nil {
+		w.model.acknowledge(msg, delivered, by)
+		err = w.writeMessage(msg, f, false, r)
 	}
-	w.model.created(msg, w.proc, f.ino, newest)
+	if err == nil {
+		w.model.synced(msg)
+	}
+	return fmt.Sprintf("%s to %s (inode %v, %d bytes)", msg.id, a.name, msg.ino, len(msg.body)), err
+}
+
+// advance makes the change of names that takes a message to a stage.
+func (w *worker) advance(msg *message, to stage, change func() error) error {
+	refused, began := w.model.attempt(msg, to), time.Now()
+	err := change()
+	if err != nil && !w.proc.killed() && time.Since(began) < w.sim.cfg.Timeout {
+		refused()
+	}
+	return err
+}
+
+func (w *worker) createMessage(msg *message, name entry) (*file, error) {
+	newest := w.model.newest(msg.account)
+	f, err := w.proc.create(name)
+	if err == nil {
+		w.model.created(msg, w.proc, f.ino, newest)
+	}
+	return f, err
+}
+
+// writeMessage also closes the file.
+func (w *worker) writeMessage(msg *message, f *file, fsync bool, r *rand.Rand) error {
 	cut := r.IntN(len(msg.body))
-	_, err = f.write(msg.body[:cut], 0, cachefs.WriteOptions{})
+	_, err := f.write(msg.body[:cut], 0, cachefs.WriteOptions{})
 	if hesitate(r); err == nil {
 		_, err = f.write(msg.body[cut:], uint64(cut), cachefs.WriteOptions{})
 	}
 	if err == nil && fsync {
-		if err = f.fsync(); err == nil {
-			w.model.update(func() { msg.complete = true })
-		}
+		err = f.fsync()
 	}
-	return errors.Join(err, f.close())
+	if err = errors.Join(err, f.close()); err == nil {
+		w.model.update(func() { msg.complete = true })
+	}
+	return err
 }
 
 // find looks a message up under each name that it may have, oldest first, so that a late
@@ -234,6 +271,9 @@ func (w *worker) find(msg *message) (stage, error) {
 		case errors.Is(err, objstore.NotFound) && !w.sim.explained(err):
 		case err != nil:
 			return undelivered, err
+		case msg.ino == 0: // its creation returned no result
+			w.model.update(func() { msg.ino = attr.Ino })
+			found = s
 		case attr.Ino != msg.ino || msg.complete && attr.Size != uint64(len(msg.body)):
 			w.sim.fail(msg.id, "%s finds %s as inode %v of %d bytes, not inode %v of %d bytes", w.name, e.name, attr.Ino, attr.Size, msg.ino, len(msg.body))
 		default:
@@ -255,7 +295,7 @@ func (w *worker) withMessage(a *account, r *rand.Rand, fn func(*message, stage) 
 	}
 	defer w.model.release(msg)
 	at, err := w.find(msg)
-	pending := msg.attempted > at // an earlier change may still take effect
+	pending := msg.possible > at // an earlier change may still take effect
 	if err == nil && at != undelivered {
 		if err = fn(msg, at); pending && objstore.Gone(err) {
 			err = fmt.Errorf("%w, perhaps by an earlier change that failed: %w", err, objstore.Unavailable)
@@ -268,7 +308,7 @@ func (w *worker) read(a *account, r *rand.Rand) (string, error) {
 	return w.withMessage(a, r, func(msg *message, _ stage) error {
 		data, err := w.proc.readFile(msg.ino)
 		if err == nil {
-			w.model.checkBody(msg, data, w.name)
+			w.model.checkBody(msg, msg.complete, data, w.name)
 		}
 		return err
 	})
@@ -278,12 +318,12 @@ func (w *worker) read(a *account, r *rand.Rand) (string, error) {
 func (w *worker) change(a *account, r *rand.Rand) (string, error) {
 	p, by, syncDir := w.proc, originOf(w.proc, a), w.proc.openDir(a.cur)
 	return w.withMessage(a, r, func(msg *message, at stage) (err error) {
-		w.model.attempt(msg, at+1)
-		if at+1 == msg.deleted {
-			err = p.remove(msg.entry(at), false)
-		} else {
-			err = p.rename(msg.entry(at), msg.entry(at+1))
-		}
+		err = w.advance(msg, at+1, func() error {
+			if at+1 == msg.deleted {
+				return p.remove(msg.entry(at), false)
+			}
+			return p.rename(msg.entry(at), msg.entry(at+1))
+		})
 		if err != nil {
 			return err
 		}

@@ -37,6 +37,7 @@ var (
 // fixedSeeds run in 'make test'.
 var fixedSeeds = []uint64{
 	1, 2, 3, 4, 5, 6,
+	13,    // only short stalls
 	84,    // a former member of a group survives beside a current one
 	112,   // an OSD's data device goes back
 	308,   // a site with a standby goes back
