@@ -26,4 +26,7 @@ func (r *raw) lookupLive(ctx context.Context, dir objstore.Ino, name string) (ob
 	return r.fs.Lookup(ctx, dir, name)
 }
 
-func (r *raw) startLockFiles() { r.dotlocks.Start(r.fs, &r.handles.journal.lockFiles, r.log) }
+func (r *raw) startLockFiles() {
+	r.dotlocks.Start(r.fs, &r.handles.journal.lockFiles, r.log)
+	r.kicked.Lifted = r.dotlocks.ForgetLost
+}

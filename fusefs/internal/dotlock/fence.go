@@ -54,6 +54,15 @@ func (t *Table) HasLost(thread uint32, v objstore.VolumeID, name string) bool {
 	return slices.ContainsFunc(t.in(v), func(l *lock) bool { return l.thread == thread && l.at.Name == name && l.lost.Load() })
 }
 
+// ForgetLost ends the fence of a thread that no longer relies on its lost locks in a volume.
+func (t *Table) ForgetLost(thread uint32, v objstore.VolumeID) {
+	for _, l := range t.in(v) {
+		if l.thread == thread && l.lost.Load() {
+			t.drop(l)
+		}
+	}
+}
+
 // guard sends no request while all locks in the volume are held.
 func (t *Table) guard(ctx context.Context, thread uint32, v objstore.VolumeID, affects func(Name) (bool, error)) (context.Context, error) {
 	locks := t.in(v)

@@ -13,12 +13,16 @@ import (
 	"os"
 	"sync"
 	"syscall"
+	"time"
 
 	"pillarbox/objstore"
 )
 
 // Table has the kicked processes. The zero value is empty.
 type Table struct {
+	// Lifted is called before the bar of a running process ends. It may be nil.
+	Lifted func(pid uint32, vol objstore.VolumeID)
+
 	mu     sync.RWMutex // a leaf
 	kicked map[user]*os.Process
 }
@@ -29,8 +33,9 @@ type user struct {
 	vol objstore.VolumeID
 }
 
-// Kick bars a process of Dovecot from a volume for the rest of its life, and ignores other processes.
-// It also ends a service, and reports whether that had no chance to release its lock files.
+// Kick bars a process of Dovecot from a volume, and ignores other processes. It also kills a
+// session, and reports that, because the session cannot release its lock files. Delivery agents get
+// no signal: Exim would bounce the message, and LMTP would fail the recipients that it has served.
 // The process must be waiting for the mount, so that its ID is still its own.
 func (t *Table) Kick(log *slog.Logger, pid uint32, vol objstore.VolumeID) (killed bool) {
 	caller := identify(pid)
@@ -40,18 +45,38 @@ func (t *Table) Kick(log *slog.Logger, pid uint32, vol objstore.VolumeID) (kille
 	p, _ := os.FindProcess(int(pid)) // never fails on Linux
 	t.add(user{pid, vol}, p)
 	log.Warn("a Dovecot process has lost a lock or a change, and may no longer change this account", "pid", pid, "program", caller.Comm, "volume", vol)
-	if !caller.isService {
+	if caller.executable == "lmtp" && caller.actsForUser() {
+		go t.liftAfterMessage(log, user{pid, vol}, p, caller)
+	}
+	if !caller.isSession() {
 		return false
 	}
-	signal := syscall.SIGKILL // an IMAP session would acknowledge the UIDs and flags that it could not store
-	if caller.Comm == "lmtp" {
-		signal = syscall.SIGTERM // it first serves the other recipients of its message
-	}
-	err := p.Signal(signal)
+	err := p.Kill()
 	if err != nil && !errors.Is(err, os.ErrProcessDone) {
 		log.Error("cannot end the Dovecot process; end it with 'kill'", "pid", pid, "err", err)
 	}
-	return err == nil && signal == syscall.SIGKILL
+	return err == nil
+}
+
+const liftPoll = 20 * time.Millisecond
+
+// liftAfterMessage ends the bar of an LMTP process, which could otherwise defer the account's mail
+// for days. LMTP frees its users and their indexes at the end of each message.
+func (t *Table) liftAfterMessage(log *slog.Logger, u user, p *os.Process, lmtp *process) {
+	for !lmtp.awaitsCommand() {
+		if time.Sleep(liftPoll); hasEnded(p) {
+			return
+		}
+	}
+	if t.Lifted != nil {
+		t.Lifted(u.pid, u.vol)
+	}
+	log.Info("an LMTP process has finished its message, and may change this account again", "pid", u.pid, "volume", u.vol)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.kicked[u] == p {
+		delete(t.kicked, u)
+	}
 }
 
 func (t *Table) add(u user, p *os.Process) {

@@ -4,30 +4,45 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/test/harness"
 )
 
-// family names a shell and its child. The child prints its ID, and waits for the end of its input.
-const family = `printf %s "$0" >/proc/$$/comm; sh -c 'printf %s "$0" >/proc/$$/comm; echo $$; read x; exit 0' "$1"; exit $?`
+// family names a shell, and runs another one as its child. The child prints its ID, and waits for the end of its input.
+const family = `printf %s "$0" >/proc/$$/comm; "$1" -c 'echo $$; read x; exit 0'; exit $?`
+
+// install copies a program to a path in a temporary directory.
+func install(t *testing.T, program, path string) string {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), path)
+	if out, err := exec.CommandContext(t.Context(), "install", "-D", program, path).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return path
+}
 
 func TestKick(t *testing.T) {
-	const killed, terminated = 128 + 9, 128 + 15
+	const killed = 128 + 9
 	for _, c := range []struct {
 		parent, child string
 		barred        bool
 		exit          int
 	}{
-		{"dovecot", "lmtp", true, terminated},
-		{"dovecot", "imap", true, killed},
-		{"exim4", "dovecot-lda", true, 0},
-		{"master", "virtual", false, 0},
+		{"dovecot", "dovecot/lmtp", true, 0},
+		{"dovecot", "dovecot/imap", true, killed},
+		{"dovecot", "bin/imap", true, 0},
+		{"dovecot", "bin/fetcher", false, 0},
+		{"exim4", "dovecot/dovecot-lda", true, 0},
+		{"master", "postfix/virtual", false, 0},
 	} {
 		before := time.Now().Add(-time.Minute)
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", family, c.parent, c.child)
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", family, c.parent, install(t, "/bin/sh", c.child))
 		in, errIn := cmd.StdinPipe()
 		out, errOut := cmd.StdoutPipe()
 		if err := errors.Join(errIn, errOut, cmd.Start()); err != nil {
@@ -59,5 +74,44 @@ func TestKick(t *testing.T) {
 		if err := table.Check(pid, 7); err != nil {
 			t.Errorf("the next process with the ID of %s gets %v", c.child, err)
 		}
+	}
+}
+
+// lmtp goes to the next state of a delivery for each byte of its input.
+const lmtp = `
+import os, select
+loop = select.epoll(); loop.register(0, select.EPOLLIN)
+os.seteuid(5000); print("delivering", flush=True); loop.poll(); os.read(0, 1)
+os.seteuid(0); print("switching", flush=True); os.read(0, 1)
+loop.poll()
+`
+
+func TestBarOfLMTPEndsWithItsMessage(t *testing.T) {
+	harness.NeedRoot(t)
+	cmd := exec.CommandContext(t.Context(), install(t, "/usr/bin/python3", "dovecot/lmtp"), "-c", lmtp)
+	cmd.Stderr = os.Stderr
+	in, errIn := cmd.StdinPipe()
+	out, errOut := cmd.StdoutPipe()
+	if err := errors.Join(errIn, errOut, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	var table Table
+	pid := uint32(cmd.Process.Pid)
+	for range 2 {
+		var state string
+		if _, err := fmt.Fscan(out, &state); err != nil {
+			t.Fatal(err)
+		}
+		table.Kick(slog.New(slog.DiscardHandler), pid, 7)
+		if time.Sleep(5 * liftPoll); table.Check(pid, 7) == nil {
+			t.Errorf("the bar has ended while %s", state)
+		}
+		if _, err := fmt.Fprintln(in); err != nil {
+			t.Fatal(err)
+		}
+	}
+	harness.Eventually(t, "the bar ends", func() bool { return table.Check(pid, 7) == nil })
+	if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
+		t.Error(err)
 	}
 }

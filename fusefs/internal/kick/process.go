@@ -1,39 +1,69 @@
 package kick
 
 import (
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
-const master = "dovecot"
+// sessions are the executables that Kick kills. They would acknowledge UIDs and flags that they
+// could not store, or stay barred for a long time.
+var sessions = []string{
+	"imap", "pop3", "managesieve", "submission", "imap-urlauth-worker", "indexer-worker", "doveadm-server", "quota-status", "dict",
+}
 
-// commands run without the master. They get no signal, because Exim bounces mail if its agent dies of one.
-var commands = []string{"dovecot-lda", "deliver", "doveadm", "dsync", "imap", "pop3"}
+// names are the process names that suffice for a bar, but never for a signal. The executable is
+// unknown while a process exits, and if the mount lacks CAP_SYS_PTRACE.
+var names = []string{"lmtp", "dovecot-lda", "deliver", "doveadm", "dsync", "imap", "pop3", "managesieve", "indexer-worker", "doveadm-server"}
 
 // process is a process of Dovecot.
 type process struct {
 	procfs.ProcStat
-	isService bool
+	proc       procfs.Proc
+	executable string // the file name, if it is in a directory named dovecot
 }
 
 // identify returns nil for other programs, and for a process that has ended or is outside the mount's PID namespace.
 func identify(pid uint32) *process {
-	p := &process{ProcStat: statOf(int(pid))}
-	if p.isService = statOf(p.PPID).Comm == master; !p.isService && !slices.Contains(commands, p.Comm) {
+	proc, err := procfs.NewProc(int(pid))
+	if err != nil {
+		return nil
+	}
+	p := &process{proc: proc}
+	if file, err := proc.Executable(); err == nil && path.Base(path.Dir(file)) == "dovecot" {
+		p.executable = strings.TrimSuffix(path.Base(file), " (deleted)") // after a package upgrade
+	}
+	if p.ProcStat, err = proc.Stat(); err != nil || !p.isSession() && !slices.Contains(names, p.Comm) {
 		return nil
 	}
 	return p
 }
 
-// statOf returns the zero value for an unknown process.
-func statOf(pid int) (stat procfs.ProcStat) {
-	if p, err := procfs.NewProc(pid); err == nil {
-		stat, _ = p.Stat()
+func (p *process) isSession() bool { return slices.Contains(sessions, p.executable) }
+
+// actsForUser reports whether root's process has taken a user's ID, as LMTP does for a delivery.
+func (p *process) actsForUser() bool {
+	status, err := p.proc.NewStatus()
+	return err == nil && status.UIDs[0] == 0 && status.UIDs[1] != 0
+}
+
+// awaitsCommand reports whether LMTP is between two messages. It is then root again, and waits in
+// its event loop. Between two recipients it is root too, but does not wait.
+func (p *process) awaitsCommand() bool {
+	before, err := p.proc.NewStatus()
+	if err != nil || before.UIDs[1] != 0 {
+		return false
 	}
-	return stat
+	waitsIn, err := p.proc.Wchan()
+	if err != nil || !strings.Contains(waitsIn, "ep_poll") && !strings.Contains(waitsIn, "epoll") {
+		return false
+	}
+	after, err := p.proc.NewStatus()
+	return err == nil && after.UIDs[1] == 0 && after.TotalCtxtSwitches() == before.TotalCtxtSwitches()
 }
 
 // IsDovecot reports whether a process belongs to Dovecot.
