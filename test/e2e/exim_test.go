@@ -111,3 +111,28 @@ func TestExim(t *testing.T) {
 		t.Error("Exim wrote to its panic log")
 	}
 }
+
+// The manual's transport must defer a message whose agent dies on a mapped index.
+func TestEximDefersAfterCrashOfAgent(t *testing.T) {
+	s := newSite(t)
+	s.account(t, "exim.test", "alice", vmailID)
+	e, agent := startExim(t, s), s.base+"/agent"
+	conf, err := os.ReadFile(e.conf)
+	ok(t, "reading Exim's configuration", err)
+	transport := strings.Replace(s.sample(t, "transport for `dovecot-lda`"), "/usr/lib/dovecot/dovecot-lda", agent, 1)
+	write(t, e.conf, strings.NewReplacer(
+		"transport = maildir", "transport = dovecot_lda", "begin transports\n", "begin transports\n"+transport,
+	).Replace(string(conf)), 0o644)
+	inject(t, e.port, "EHLO", 1, loadMail(t, 1), func(int) string { return "alice@exim.test" })
+	for _, step := range []struct{ script, logged string }{
+		{"kill -BUS $$", "returned 135"},
+		{`[ "$*" = "-o mmap_disable=yes -d alice@exim.test" ]`, " => alice"},
+	} {
+		write(t, agent, "#!/bin/sh\ncat >/dev/null\n"+step.script+"\n", 0o755)
+		must(t, 0, eximBinary, "-C", e.conf, "-qf")
+		if log := must(t, 0, "cat", e.log); !strings.Contains(log, step.logged) {
+			t.Fatalf("Exim has not logged %q", step.logged)
+		}
+	}
+	cleanLog(t, e.log, nil, " ** ", "Frozen")
+}
