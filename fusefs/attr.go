@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/dotlock"
+	"pillarbox/fusefs/internal/kick"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 )
@@ -122,6 +123,23 @@ func (r *raw) keep(l lent, vol objstore.VolumeID, note func(*keptVolume)) time.D
 
 // GetAttr implements fuse.RawFileSystem.
 func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	st := r.getAttr(in, out)
+	if st != fuse.EAGAIN || in.Flags()&fuse.FUSE_GETATTR_FH == 0 {
+		return st
+	}
+	// A read or a seek has sent the request, and programs take EAGAIN for "no data yet". Postfix
+	// seeks in an mbox, and bounces mail at EIO. Dovecot takes ESTALE for a deleted file.
+	if h := r.handles.find(in.Fh()); h != nil && h.record.has(flagWritable) && !kick.IsDovecot(in.Pid) {
+		return statusStale
+	}
+	return fuse.EIO
+}
+
+// keepKernelAttrs makes the kernel ignore the attributes in the pending responses for a cached
+// inode. All threads share the kernel's copy, and chmod checks its owner without a request.
+func (r *raw) keepKernelAttrs(ino objstore.Ino) { r.notifier.InodeNotify(uint64(ino), -1, 0) }
+
+func (r *raw) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if st, ok := r.getAttrAgain(in, out); ok {
 		return st
 	}

@@ -114,7 +114,7 @@ const outHeaderSize = 16
 
 // message is a structure of the FUSE protocol.
 type message interface {
-	fuse.InHeader | fuse.OutHeader | fuse.InitIn | fuse.InitOut | fuse.LkIn
+	fuse.InHeader | fuse.OutHeader | fuse.InitIn | fuse.InitOut | fuse.LkIn | fuse.GetAttrIn
 }
 
 // decode treats missing bytes as zeros, because older kernels send shorter structures.

@@ -57,6 +57,9 @@ func (r *raw) opened(h *cachefs.Handle, thread, flags uint32, out *fuse.OpenOut)
 // Create implements fuse.RawFileSystem.
 func (r *raw) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	defer r.dirs.change(in.NodeId, in.NodeId)()
+	if in.Flags&unix.O_EXCL == 0 {
+		return r.createOrOpen(in, name, out)
+	}
 	return r.create("create", in, name, out)
 }
 

@@ -26,11 +26,21 @@ const (
 	ioctlClone = 0x8004e500
 
 	opcodeForget      = 2
+	opcodeGetAttr     = 3
 	opcodeRead        = 15
 	opcodeWrite       = 16
 	opcodeRelease     = 18
+	opcodeReadDir     = 28
+	opcodeGetLk       = 31
+	opcodeSetLk       = 32
+	opcodeSetLkWait   = 33
 	opcodeInterrupt   = 36
 	opcodeBatchForget = 42
+	opcodeFallocate   = 43
+	opcodeReadDirPlus = 44
+	opcodeLseek       = 46
+	opcodeCopyRange   = 47
+	opcodeCopyRange64 = 53
 )
 
 // Keep takes ownership of a connection.
@@ -107,16 +117,29 @@ func (k *Keeper) Refuse() {
 }
 
 func (k *Keeper) refuse(request []byte) {
-	in, errno := decode[fuse.InHeader](request), unix.EAGAIN
+	in, errno := decode[fuse.InHeader](request), refusal(request)
 	switch in.Opcode {
 	case opcodeForget, opcodeBatchForget, opcodeInterrupt:
 		return
 	case opcodeRelease:
 		k.releases, errno = append(k.releases, slices.Clone(request)), 0
-	case opcodeRead, opcodeWrite:
-		errno = unix.ESTALE // programs would take EAGAIN for non-blocking I/O
 	}
 	_, _ = k.own.Write(errorReply(in.Unique, errno)) // fails if the request was aborted
+}
+
+// refusal returns the temporary error for a request. From I/O on a descriptor, programs take EAGAIN
+// for "no data yet" or for another process's lock.
+func refusal(request []byte) unix.Errno {
+	switch decode[fuse.InHeader](request).Opcode {
+	case opcodeRead, opcodeWrite, opcodeReadDir, opcodeReadDirPlus, opcodeLseek, opcodeFallocate,
+		opcodeCopyRange, opcodeCopyRange64, opcodeGetLk, opcodeSetLk, opcodeSetLkWait:
+		return unix.ESTALE
+	case opcodeGetAttr:
+		if in := decode[fuse.GetAttrIn](request); in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
+			return unix.ESTALE
+		}
+	}
+	return unix.EAGAIN
 }
 
 // StopRefusing returns the requests that the next process must execute to release the

@@ -18,6 +18,7 @@ type kernel struct {
 	dirs   *keptDirs
 
 	resized func(objstore.Ino, uint64)
+	moved   func(objstore.Event) time.Time
 	written func(objstore.Ino, writeSource)
 }
 
@@ -44,6 +45,9 @@ func (k kernel) Stale(e objstore.Event) (until time.Time) {
 	}
 	until = k.shown.until(dirName{e.Dir, e.Name})
 	if t := k.shown.until(dirName{e.NewDir, e.NewName}); t.After(until) {
+		until = t
+	}
+	if t := k.moved(e); t.After(until) {
 		until = t
 	}
 	return until

@@ -12,13 +12,42 @@ import (
 
 // lockMeter measures for how long requests hold the kernel locks that accounts share.
 type lockMeter struct {
-	rename   counter // the mount's lock
-	parent   counter // the locks of directories in the root volume
+	rename   sharedLock // the mount's lock
+	parent   sharedLock // the locks of directories in the root volume
 	restarts atomic.Uint64
 
 	// A change looks up its names under the lock. Threads share these slots, and a collision
 	// loses a measurement.
 	slots [256]slowLookups
+}
+
+// sharedLock has the measurements of one kind of lock.
+type sharedLock struct {
+	counter
+	saturation
+}
+
+// held records a request that releases the lock now.
+func (l *sharedLock) held(began time.Time) {
+	now := time.Now()
+	l.add(now.Sub(began), false)
+	l.used(began, now)
+}
+
+// limit sets how long a change may hold the lock. The lock stays saturated for as long as the
+// detached changes would keep it busy.
+func (l *sharedLock) limit(ch *restart.Change) {
+	began, execute := time.Now(), ch.Execute
+	if ch.Limit = l.changeLimit(began); ch.Limit == stallLimit {
+		return
+	}
+	ch.Execute = func() restart.Result {
+		res := execute()
+		if took := time.Since(began); took > saturatedLimit && took < stallLimit {
+			l.used(began.Add(saturatedLimit), began.Add(took))
+		}
+		return res
+	}
 }
 
 // slowLookups are the last two lookups of a thread that took longer than quickLookup.
@@ -41,8 +70,8 @@ const (
 
 func isAboveAccounts(dir uint64) bool { return objstore.Ino(dir).Volume() == objstore.RootVolume }
 
-// lockOf returns the counter of the shared lock that a change holds, or nil.
-func (m *lockMeter) lockOf(k restart.Key) *counter {
+// lockOf returns the shared lock that a change holds, or nil.
+func (m *lockMeter) lockOf(k restart.Key) *sharedLock {
 	switch from, to := k.Names[0].Dir, k.Names[1].Dir; {
 	case to != 0 && to != from:
 		return &m.rename
@@ -78,5 +107,5 @@ func (m *lockMeter) changed(thread uint32, k restart.Key, began time.Time) {
 		}
 	}
 	s.last = [2]slowLookup{}
-	lock.add(time.Since(began), false)
+	lock.held(began)
 }

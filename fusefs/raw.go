@@ -3,6 +3,7 @@ package fusefs
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,7 @@ type raw struct {
 	writers            writers
 	dirs               dirClock
 	shown              shown // names of directories
+	arriving           shown // new names of directories that other hosts have just moved
 	kept               kept  // of volumes that are lent to this host
 	keptDirs           keptDirs
 	dotlocks           dotlock.Table
@@ -38,7 +40,7 @@ type raw struct {
 	kicked             kick.Table
 	restarts           *restart.Table
 	gates              *restart.Gates
-	unread             unreadAccounts
+	stalledAccounts    sync.Map // has the restart.Name of each account whose lookup has just restarted
 	lossReports        lossReports
 	lockMeter          lockMeter
 	readOnly           bool

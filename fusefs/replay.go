@@ -45,7 +45,10 @@ type pathEntry struct {
 // replayEvent raises an event for inotify. An error means that a watch may have missed it.
 func (r *raw) replayEvent(ctx context.Context, original objstore.Event, forced bool) error {
 	rp := &replay{attrs: map[objstore.Ino]objstore.Attr{}, deleted: map[objstore.Ino]bool{}}
-	usable := func(ino objstore.Ino) bool { return !rp.isDeleted(ino) && r.kernelCaches(ino) }
+	movesDir := r.movesCachedDir(original)
+	usable := func(ino objstore.Ino) bool {
+		return !rp.isDeleted(ino) && (movesDir && ino == original.NewDir || r.kernelCaches(ino))
+	}
 	evicted := 0
 	for range maxReplayAttempts {
 		ev, ok := reduceEvent(original, usable)

@@ -22,6 +22,8 @@ func (r *raw) lookupAgain(rp *replay, in *fuse.InHeader, name string, out *fuse.
 	ev, wanted := &rp.event, dirName{objstore.Ino(in.NodeId), name}
 	source, target := wanted == dirName{ev.Dir, ev.Name}, wanted == dirName{ev.NewDir, ev.NewName}
 	switch {
+	case name == "." && wanted.dir == ev.NewDir && ev.Type == objstore.ModeDir: // see remotemove.go
+		return r.replayEntry(rp.attrs[ev.NewDir], out)
 	case name == ".": // the kernel has evicted the inode, so it has no watch
 		return statusStale
 	case ev.Kind == objstore.Created && source, ev.Kind == objstore.Moved && target:
@@ -30,6 +32,8 @@ func (r *raw) lookupAgain(rp *replay, in *fuse.InHeader, name string, out *fuse.
 		a, exists := rp.subject()
 		if k := r.handles.size(ev.Ino); k != nil && (!exists || !k.matches(a.Size)) {
 			a, rp.substituted = placeholder(ev), exists
+		} else if !exists {
+			r.keepKernelAttrs(a.Ino)
 		}
 		return r.replayEntry(a, out)
 	}
@@ -94,6 +98,9 @@ func (r *raw) getAttrAgain(in *fuse.GetAttrIn, out *fuse.AttrOut) (_ fuse.Status
 		return fuse.EAGAIN, true // leaves a gap
 	case !known && ino == rp.event.Ino && rp.deleted[ino]:
 		a, _ = rp.subject()
+		r.keepKernelAttrs(ino)
+	case ino == unreadAccount(&rp.event).Ino && rp.event.Ino.IsVolumeRoot():
+		a = unreadAccount(&rp.event)
 	case !known:
 		rp.need(&rp.needAttrs, ino)
 		return statusStale, true
@@ -141,11 +148,14 @@ func (r *raw) replayEntry(a objstore.Attr, out *fuse.EntryOut) fuse.Status {
 	return fuse.OK
 }
 
-// subject returns the attributes of the event's inode. It invents them if the inode is
-// deleted or was not read. The caller holds mu.
+// subject returns the attributes of the event's inode. An account that was not read has a
+// placeholder. A deleted inode has only its type, and the kernel must ignore the rest. The caller holds mu.
 func (rp *replay) subject() (_ objstore.Attr, exists bool) {
 	if a, ok := rp.attrs[rp.event.Ino]; ok {
 		return a, true
+	}
+	if rp.event.Ino.IsVolumeRoot() && !rp.deleted[rp.event.Ino] {
+		return unreadAccount(&rp.event), false
 	}
 	a := objstore.Attr{Ino: rp.event.Ino, Mode: cmp.Or(rp.event.Type, objstore.ModeRegular) | 0o700, Nlink: 1}
 	if a.IsDir() {
@@ -166,6 +176,11 @@ func (rp *replay) need(list *[]objstore.Ino, ino objstore.Ino) {
 // local number 0, which in the root volume would be an invalid node ID.
 func placeholder(ev *objstore.Event) objstore.Attr {
 	return objstore.Attr{Ino: objstore.MakeIno(max(ev.Dir.Volume(), 1), 0), Mode: objstore.ModeRegular, Nlink: 1}
+}
+
+// unreadAccount is placeholder for an account that this host does not use.
+func unreadAccount(ev *objstore.Event) objstore.Attr {
+	return objstore.Attr{Ino: objstore.MakeIno(ev.Ino.Volume(), 0), Mode: objstore.ModeDir, Nlink: 2}
 }
 
 // matches reports whether the kernel has exactly this size, so that a reply cannot change it.

@@ -27,8 +27,9 @@ func (r restarting) change(in *fuse.InHeader, ch restart.Change) (restart.Result
 	for _, n := range ch.Changed() {
 		defer r.hold(in, n.Dir, gateLimit)()
 	}
-	if ch.Limit = stallLimit; r.lockMeter.lockOf(ch.Key) != nil {
-		ch.Limit = sharedLockLimit
+	ch.Limit = stallLimit
+	if lock := r.lockMeter.lockOf(ch.Key); lock != nil {
+		lock.limit(&ch)
 	}
 	res, outcome := r.restarts.Run(in.Pid, ch)
 	switch {

@@ -1,15 +1,12 @@
 package fusefs
 
 import (
-	"context"
-	"errors"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
 )
 
@@ -18,13 +15,13 @@ import (
 type restarting struct{ measured }
 
 const (
-	// sharedLockLimit is how long a change may hold a lock that accounts share.
-	sharedLockLimit = 2 * time.Millisecond
+	// saturatedLimit is how long a request may hold a shared lock that is saturated.
+	saturatedLimit = 2 * time.Millisecond
 	// gateLimit is how long a request holds a directory of an account before renames wait for it
 	// outside the mount's lock.
 	gateLimit = 10 * time.Millisecond
 	// stallLimit is the time after which a request is stalled, and not just on a slow link. A
-	// system call has only one restart, so a lookup must not use it up for a round trip.
+	// restarted call can fail although its change was made, so a round trip must not restart it.
 	stallLimit = 250 * time.Millisecond
 	// accountLimit is stallLimit for the lookup of an account, which takes two round trips.
 	accountLimit = 2 * stallLimit
@@ -79,9 +76,7 @@ func (r restarting) Lookup(c <-chan struct{}, in *fuse.InHeader, name string, ou
 	}
 	r.restarts.Await(in.Pid)
 	if a, st, ok := r.restarts.Before(in.Pid, at); ok {
-		if r.fillFormerEntry(in, &a, out); a.Ino.IsVolumeRoot() {
-			r.unread.add(unreadAccount{thread: in.Pid, at: at, attr: a})
-		}
+		r.fillFormerEntry(in, &a, out)
 		return st
 	}
 	lookup := r.lookupInAccount
@@ -93,7 +88,7 @@ func (r restarting) Lookup(c <-chan struct{}, in *fuse.InHeader, name string, ou
 	case st.Ok() && out.NodeId == 0:
 		r.restarts.Abandon(in.Pid) // the path of its change no longer exists
 	case st.Ok() && out.IsDir():
-		st = r.restarts.AwaitMove(in.Pid, at)
+		st = r.awaitMove(in.Pid, at)
 	}
 	return r.noteStale(in, st)
 }
@@ -106,59 +101,22 @@ func (r restarting) lookupInAccount(in *fuse.InHeader, at restart.Name, out *fus
 	// The kernel would unlink a directory from its tree, and the lookup of a lock file may remove it.
 	if r.shown.until(dirName{dir, at.Name}).IsZero() && !maildir.IsLockName(at.Name) {
 		var end func()
-		ctx, end = r.restarts.BeginLookup(ctx, in.Pid, stallLimit)
+		ctx, end = r.restarts.BeginLookup(ctx, in.Pid, r.lockMeter.rename.lookupLimit(began))
 		defer end()
-		if prefetch.IsMessageName(at.Name) {
-			ctx, end = r.skipSlowTarget(ctx, in.Pid, at)
-			defer end()
-		}
 	}
-	st := r.lookup(ctx, in, at.Name, out)
-	if st == fuse.EINTR && errors.Is(context.Cause(ctx), errTargetSkipped) {
-		st = fuse.OK // out says that the name is absent
-	}
-	if r.meter.done(opLookup, in, began, st) != fuse.EINTR {
+	if st := r.meter.done(opLookup, in, began, r.lookup(ctx, in, at.Name, out)); st != fuse.EINTR {
 		return st
 	}
+	r.lockMeter.rename.held(began)
+	return r.restartLookup(in.Pid, at)
+}
+
+// restartLookup restarts a system call, which then waits for the name outside the kernel's locks.
+func (r restarting) restartLookup(thread uint32, at restart.Name) fuse.Status {
 	r.lockMeter.restarts.Add(1)
-	r.lockMeter.rename.add(time.Since(began), false)
-	return r.restarts.RestartLookup(in.Pid, at, func() {
-		_, _ = r.fs.Lookup(r.ctx, dir, at.Name) // the next LOOKUP reports the result
+	return r.restarts.RestartLookup(thread, at, func() {
+		_, _ = r.fs.Lookup(r.ctx, objstore.Ino(at.Dir), at.Name) // the next LOOKUP reports the result
 	})
-}
-
-// lookupAboveAccounts does not wait for a stalled account. The lookup may hold the domain's lock,
-// and after a mkdir has queued for that, all other lookups would queue too.
-func (r restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out *fuse.EntryOut) fuse.Status {
-	if maildir.IsLockName(at.Name) {
-		return r.measured.Lookup(nil, in, at.Name, out)
-	}
-	began := time.Now()
-	ctx, cancel := context.WithCancel(r.ctx)
-	defer cancel()
-	defer time.AfterFunc(accountLimit, cancel).Stop()
-	st := r.lookup(ctx, in, at.Name, out)
-	if st == fuse.EINTR {
-		if st = fuse.OK; !r.fillAccountEntry(in.Pid, at, out) {
-			st = r.lookup(r.ctx, in, at.Name, out)
-		}
-	}
-	return r.meter.done(opLookup, in, began, st)
-}
-
-// fillAccountEntry describes an account without asking its placement group, and reports whether
-// the name is an account. The kernel requests the true attributes before it uses them. Only a
-// move holds a lock then; see accountmove.go.
-func (r restarting) fillAccountEntry(thread uint32, at restart.Name, out *fuse.EntryOut) bool {
-	page, err := r.fs.ReadDirRange(r.ctx, objstore.DirRange{Dir: objstore.Ino(at.Dir), From: at.Name, Prefix: at.Name, Limit: 1})
-	if err != nil || len(page.Entries) == 0 || page.Entries[0].Name != at.Name || !page.Entries[0].Ino.IsVolumeRoot() {
-		return false
-	}
-	a := objstore.Attr{Ino: page.Entries[0].Ino, Mode: objstore.ModeDir | 0o700, Nlink: 2}
-	r.unread.add(unreadAccount{thread: thread, at: at, attr: a, guessed: true})
-	r.keepKernelAttrs(a.Ino)
-	r.fillEntry(lent{}, &a, false, out)
-	return true
 }
 
 // fillFormerEntry describes the inode that a name had before a detached change. The kernel caches
@@ -166,6 +124,7 @@ func (r restarting) fillAccountEntry(thread uint32, at restart.Name, out *fuse.E
 func (r restarting) fillFormerEntry(in *fuse.InHeader, a *objstore.Attr, out *fuse.EntryOut) {
 	if a.Ino != 0 {
 		r.publish(r.ctx, in.Pid, a)
+		r.keepKernelAttrs(a.Ino)
 		r.fillEntry(lent{}, a, false, out)
 	}
 }
@@ -174,21 +133,13 @@ func (r restarting) fillFormerEntry(in *fuse.InHeader, a *objstore.Attr, out *fu
 func (r restarting) GetAttr(c <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if !r.exempt(&in.InHeader) {
 		r.restarts.Await(in.Pid)
-		if st, ok := r.getUnreadAccount(in, out); ok {
-			return st
-		}
 		r.gates.Pass(in.Pid, in.NodeId)
-		defer r.showFormerAccess(in, out)
 	}
-	return r.noteStale(&in.InHeader, r.measured.GetAttr(c, in, out))
-}
-
-// showFormerAccess hides a later chmod or chown from a restarted call.
-func (r restarting) showFormerAccess(in *fuse.GetAttrIn, out *fuse.AttrOut) {
-	if a, ok := r.restarts.FormerAccess(in.Pid, objstore.Ino(in.NodeId)); ok {
-		out.Mode, out.Uid, out.Gid = a.Mode, a.Uid, a.Gid
-		out.SetTimeout(0)
+	st := r.measured.GetAttr(c, in, out)
+	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 { // a read or a seek has no path, and does not restart
+		return st
 	}
+	return r.noteStale(&in.InHeader, st)
 }
 
 // Readlink implements fuse.RawFileSystem.
@@ -209,13 +160,6 @@ func (r restarting) Open(c <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) 
 // SetAttr implements fuse.RawFileSystem. An open with O_TRUNC sends it.
 func (r restarting) SetAttr(c <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	defer r.hold(&in.InHeader, in.NodeId, gateLimit)()
-	if in.Valid&(fuse.FATTR_MODE|fuse.FATTR_UID|fuse.FATTR_GID) != 0 && !r.restarts.Idle() {
-		if a, err := r.fs.GetAttr(r.ctx, objstore.Ino(in.NodeId)); err != nil {
-			return r.noteStale(&in.InHeader, r.status("setattr", in.NodeId, err))
-		} else if a.IsDir() {
-			r.restarts.KeepAccess(a)
-		}
-	}
 	return r.noteStale(&in.InHeader, r.measured.SetAttr(c, in, out))
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -353,7 +354,7 @@ func TestKilledCallerLeavesNoOpenFile(t *testing.T) {
 }
 
 // A migration closes tmp in this way. A delivery that failed after its rename would be repeated.
-func TestChmodDuringRestartedRename(t *testing.T) {
+func TestChmodDuringSlowRename(t *testing.T) {
 	m := mountStalling(t)
 	m.check(errors.Join(os.Chmod(m.at("alice/tmp"), 0o777), os.Chmod(m.at("alice/new"), 0o777)))
 	home, err := os.Open(m.at("alice"))
@@ -364,10 +365,15 @@ func TestChmodDuringRestartedRename(t *testing.T) {
 			return errors.Join(unix.Setfsuid(5000), unix.Renameat(int(home.Fd()), "tmp/"+name, int(home.Fd()), "new/"+name))
 		}
 	}
+	before := m.ask("restarts")
 	p := m.stall("Rename", deliver("a"))
-	m.check(os.Chmod(m.at("alice/tmp"), 0o555))
+	chmod := start(func() error { return os.Chmod(m.at("alice/tmp"), 0o555) })
+	time.Sleep(stallLimit / 10)
 	m.ask("release")
-	m.check(m.result("the earlier rename", p))
+	m.check(errors.Join(m.result("the earlier rename", p), m.result("the chmod", chmod)))
+	if m.ask("restarts") != before {
+		t.Error("a round trip has restarted the call")
+	}
 	if err := m.result("a later rename", start(deliver("b"))); !errors.Is(err, unix.EACCES) {
 		t.Errorf("a rename after the chmod: got %v, want EACCES", err)
 	}

@@ -74,9 +74,26 @@ func (s *stallingStore) Apply(ctx context.Context, c objstore.Change, p objstore
 	if err := s.block(ctx, "before change", c.Volume()); err != nil {
 		return objstore.Result{}, err
 	}
+	if create, ok := c.(objstore.Create); ok && strings.HasPrefix(create.Name, racedPrefix) {
+		if err := s.createFirst(ctx, create); err != nil {
+			return objstore.Result{}, err
+		}
+	}
 	res, err := s.Store.Apply(ctx, c, p)
 	kind := strings.TrimPrefix(fmt.Sprintf("%T", c), "objstore.")
 	return res, errors.Join(err, s.block(ctx, kind, c.Volume()))
+}
+
+// racedPrefix begins the names that another host creates just before this one.
+const racedPrefix = "raced"
+
+func (s *stallingStore) createFirst(ctx context.Context, c objstore.Create) error {
+	c.Uid, c.Mode = 0, objstore.ModeRegular|0o644
+	res, err := s.Store.Apply(ctx, c, objstore.Committed)
+	if err == nil {
+		_, err = s.Store.Apply(ctx, objstore.SetAttr{Ino: res.Attr.Ino, Set: objstore.SetSize, Size: 3}, objstore.Committed)
+	}
+	return err
 }
 
 func (s *stallingStore) Lookup(ctx context.Context, dir objstore.Ino, name string) (objstore.Attr, error) {
@@ -121,7 +138,9 @@ func (s *stallingStore) answer(m *Mounted, command string) string {
 		}
 		s.kind, s.released, s.err, s.blocked = kind, make(chan struct{}), nil, 0
 	case "fail":
-		s.err = objstore.NoSpace
+		if s.err = objstore.NoSpace; kind == "outage" {
+			s.err = objstore.Unavailable
+		}
 		fallthrough
 	case "release":
 		if s.kind != "" {

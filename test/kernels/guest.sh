@@ -34,7 +34,7 @@ run() { # SUITE TEST...
 
 run e2e Tour
 run admin RestoreAndImagesWithoutTmpfile
-run fusefs MoveWithSlowLookupAndSlowChange OnlyTheTargetOfAMoveIsSkipped MoveOfStalledAccount ChmodDuringRestartedRename
+run fusefs MoveOfStalledAccount OwnerMayChmodStalledAccount CreateLosesRace DescriptorErrorsInOutage
 run fusefs StalledCallHoldsNoSharedLock RestartedChangeReportsItsError RenameDoesNotQueueBehindStalledDirectory \
 	StalledAccountHoldsNoParent NewNameOfMovingDirectory FileWrittenBeforeItsCreateReturns
 run posix Link LinkAcrossAccounts Rename Flock FcntlLocks Mmap UnlinkedButOpen

@@ -8,6 +8,8 @@
 //	Unconfirmed  The event waits.
 //	Unwatched    The event is discarded.
 //
+// The move of a directory to another parent is always delivered, and so are the events before it.
+//
 // A wake-up is an IN_MODIFY on the inode itself. One wake-up covers any number of events,
 // and is enough for IMAP IDLE. Wake-ups also replace the events of a large backlog.
 package eventqueue
@@ -78,6 +80,7 @@ type account struct {
 	forced     map[objstore.Ino]chan struct{}
 	wakeUps    []entry
 	delivering time.Time // since when the backlog is delivered without a wait; zero during a wait
+	dirMoved   time.Time // when the last event arrived for which MovesDir is true
 	hasWorker  bool
 	more       chan struct{}
 }
@@ -110,7 +113,7 @@ func (q *Queue) Add(ev objstore.Event) {
 	idle := q.accounts[vol] == nil
 	q.mu.Unlock()
 	// The replay of an earlier event can bring this event's inode into the kernel's cache.
-	if idle && (!q.config.Cached(ev) || q.status(ev, time.Now()) == watch.Unwatched) {
+	if idle && (!q.config.Cached(ev) || !MovesDir(ev) && q.status(ev, time.Now()) == watch.Unwatched) {
 		return
 	}
 	q.mu.Lock()
@@ -125,7 +128,15 @@ func (q *Queue) Add(ev objstore.Event) {
 		}
 		a.push(ev, time.Now())
 	})
+	if MovesDir(ev) {
+		a.dirMoved = time.Now()
+	}
 	q.notify(a)
+}
+
+// MovesDir reports whether an event gives a directory another parent.
+func MovesDir(ev objstore.Event) bool {
+	return ev.Kind == objstore.Moved && ev.Type == objstore.ModeDir && ev.Dir != ev.NewDir
 }
 
 // Force delivers a modification of an inode before the account's other events, whether or

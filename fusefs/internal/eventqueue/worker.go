@@ -48,7 +48,11 @@ func (q *Queue) deliverForced(ctx context.Context, a *account) {
 func (q *Queue) advance(ctx context.Context, a *account) {
 	scanned := q.config.Watches.Scanned()
 	head := a.entries[0]
-	switch q.status(head.Event, head.last) {
+	status := watch.Watched
+	if head.first.After(a.dirMoved) {
+		status = q.status(head.Event, head.last)
+	}
+	switch status {
 	case watch.Unwatched:
 		q.edit(a, a.pop)
 	case watch.Watched:

@@ -69,8 +69,7 @@ type call struct {
 	// Of a detached call.
 	record  *record
 	uncache []func()
-	access  map[objstore.Ino]objstore.Attr // see KeepAccess; under Table.mu
-	ended   chan struct{}                  // closed when it is repeated or abandoned
+	ended   chan struct{} // closed when it is repeated or abandoned
 }
 
 // Run executes a change, or returns the result of the detached change that it repeats.
@@ -166,7 +165,7 @@ func (t *Table) detach(thread uint32, c *call, in Syscall) bool {
 	for _, n := range c.Changed() { // even a call with bare names then begins with a GETATTR
 		c.uncache = append(c.uncache, t.cfg.Uncache(n.Dir))
 	}
-	c.ended, c.access = make(chan struct{}), map[objstore.Ino]objstore.Attr{}
+	c.ended = make(chan struct{})
 	t.calls[thread] = c
 	t.spend(thread)
 	go t.supervise(thread, c, in)
@@ -246,7 +245,11 @@ func (t *Table) Before(thread uint32, name Name) (a objstore.Attr, st fuse.Statu
 	if i < 0 {
 		return a, fuse.OK, false
 	}
-	if <-c.done; !c.read {
+	if <-c.done; c.result.Status == Stale { // the change was not made, and needs the current names
+		t.abandon(thread, c)
+		return a, fuse.OK, false
+	}
+	if !c.read {
 		return a, c.result.Status, true
 	}
 	return c.before[i], fuse.OK, true

@@ -23,6 +23,7 @@
 //
 // A rename looks up both names under the mount's lock. Table.BeginLookup cancels such a lookup
 // if it stalls. Table.Await then repeats it, which fills the cache for the restarted call.
+// The mount also restarts the lookup of a stalled account, if it holds the lock of the domain.
 //
 // # Gates
 //

@@ -24,7 +24,12 @@ type lookup struct {
 func (t *Table) BeginLookup(ctx context.Context, thread uint32, limit time.Duration) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(limit, func() {
-		if t.MayRestart(thread) && t.cfg.Syscall(thread).Kind == Rename {
+		kind := t.cfg.Syscall(thread).Kind
+		for kind == Running && ctx.Err() == nil { // the thread has been preempted
+			time.Sleep(blockPoll)
+			kind = t.cfg.Syscall(thread).Kind
+		}
+		if kind == Rename && t.MayRestart(thread) {
 			cancel()
 		}
 	})

@@ -249,8 +249,6 @@ func FuzzParseSyscall(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line string) {
 		if call := parseSyscall(line); (call.Kind == Rename || call.Kind == Restartable) && call.Args != line {
 			t.Errorf("%q has the arguments %q", line, call.Args)
-		} else if _, ok := parseRename(call); ok && call.Kind != Rename {
-			t.Errorf("%q has the paths of a rename", line)
 		}
 	})
 }

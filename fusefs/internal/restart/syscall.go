@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -79,4 +80,11 @@ func parseSyscall(line string) Syscall {
 		return Syscall{Restartable, line}
 	}
 	return Syscall{}
+}
+
+// IsProgram reports whether a thread belongs to a program, and not to the kernel's NFS server.
+// Every path walk of a program restarts after ESTALE.
+func IsProgram(thread uint32) bool {
+	_, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", thread))
+	return procIsOurs() && !errors.Is(err, os.ErrNotExist)
 }

@@ -3,5 +3,3 @@ package restart
 import "golang.org/x/sys/unix"
 
 var olderRenames, olderRestartables = []int{unix.SYS_RENAMEAT}, []int{}
-
-const plainRename = -1 // no such call

@@ -3,5 +3,3 @@
 package restart
 
 var olderRenames, olderRestartables []int
-
-const plainRename = -1 // no such call

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
 
@@ -68,5 +69,44 @@ func TestOwnerMayEnterStalledAccount(t *testing.T) {
 		if err := m.result("the stat", p); !errors.Is(err, unix.ENOENT) {
 			t.Errorf("got %v, want ENOENT", err)
 		}
+	}
+}
+
+// The kernel checks a chmod against its cached owner, without a request.
+func TestOwnerMayChmodStalledAccount(t *testing.T) {
+	const owner = 5000
+	m := mountStalling(t)
+	m.check(errors.Join(os.Chmod(m.dir, 0o777), os.Chown(m.at("carol"), owner, owner)))
+	top, err := os.Open(m.dir)
+	m.check(err)
+	defer func() { m.check(top.Close()) }()
+	m.ask("forget carol")
+	p := m.stall("account", func() error {
+		return errors.Join(unix.Setfsuid(owner), unix.Fchmodat(int(top.Fd()), "carol", 0o700, 0))
+	})
+	time.Sleep(2 * accountLimit)
+	m.ask("release")
+	m.check(m.result("the chmod", p))
+}
+
+// A restart would make the kernel drop the name, and with it the mounts below it.
+func TestCachedAccountWaitsWithoutRestart(t *testing.T) {
+	m := mountStalling(t)
+	time.Sleep(Options{Shared: true}.withDefaults().DirTimeout + stallLimit) // the name expires
+	before := m.ask("restarts")
+	p := m.stall("Lookup alice", func() error { return unix.Stat(m.at("alice"), &unix.Stat_t{}) })
+	time.Sleep(2 * accountLimit)
+	if m.ask("restarts") != before {
+		t.Error("the call has restarted")
+	}
+	m.check(m.result("mkdir", start(func() error { return unix.Mkdir(m.at("dave"), 0o755) })))
+	m.ask("release")
+	m.check(m.result("the stat", p))
+}
+
+func TestReplayInventsNoAccountAttributes(t *testing.T) {
+	rp := replay{event: objstore.Event{Kind: objstore.Created, Dir: mountRoot, Ino: objstore.VolumeRoot(7), Type: objstore.ModeDir}}
+	if a, _ := rp.subject(); a.Ino == rp.event.Ino || !a.IsDir() {
+		t.Errorf("an account that was not read is described as %+v", a)
 	}
 }
