@@ -31,6 +31,9 @@ HISTORIES ?= 60
 LETTERS   ?= 3000
 SEED      ?= random
 
+# How many stalls `make stalls` and `make soak` check.
+STALLS ?= 200
+
 # `make sim` runs SEEDS schedules from SEED on, each REPEAT times.
 SEEDS  ?= $(if $(filter random,$(SEED)),100,1)
 REPEAT ?= 1
@@ -220,9 +223,13 @@ cluster e2e outside: test-full-deps
 $(SUITES): runner test-suites-deps
 	$(RUNNER) ./test/$@
 
+.PHONY: stalls
+stalls: runner test-suites-deps
+	PILLARBOX_TEST_SEED=$(SEED) $(RUNNER) -timeout 0 -v -run '^TestStalls$$' ./test/e2e -- -stalls $(STALLS)
+
 soak: export PILLARBOX_TEST_SEED = $(SEED)
 soak: export PILLARBOX_TEST_SOAK = 1
-soak: runner kubernetes-deps fuzz sim
+soak: runner kubernetes-deps fuzz sim stalls
 	$(RUNNER) -race . $(BUBBLES)
 	$(RUNNER) $(PACKAGES)
 	$(RUNNER) -timeout 0 -v -run '^(TestKill9|TestPowerCut|TestDamage)$$' ./test/crash -- -rounds $(ROUNDS) -trials $(TRIALS)

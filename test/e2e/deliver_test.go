@@ -66,6 +66,15 @@ func (c *transfer) send(from, to string, wire []byte) error {
 
 // sendToAll is send for several recipients. It reads one response, so LMTP allows only one.
 func (c *transfer) sendToAll(from string, recipients []string, wire []byte) error {
+	if err := c.transmit(from, recipients, wire); err != nil {
+		return err
+	}
+	_, _, err := c.ReadResponse(250)
+	return err
+}
+
+// transmit sends a message, and leaves the final responses unread.
+func (c *transfer) transmit(from string, recipients []string, wire []byte) error {
 	if err := c.ask(250, "MAIL FROM:<%s>", from); err != nil {
 		return fmt.Errorf("sender %s: %w", from, err)
 	}
@@ -85,11 +94,7 @@ func (c *transfer) sendToAll(from string, recipients []string, wire []byte) erro
 	if _, err := c.W.Write(wire); err != nil {
 		return err
 	}
-	if err := c.PrintfLine("."); err != nil {
-		return err
-	}
-	_, _, err := c.ReadResponse(250)
-	return err
+	return c.PrintfLine(".")
 }
 
 // sender is the envelope address that names message i, and senderOf reads it back.

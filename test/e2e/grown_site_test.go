@@ -55,8 +55,8 @@ type grownServer struct {
 	dovecot *dovecot
 }
 
-// startGrownSite returns a healthy site with mail and one backup. Its load is off.
-func startGrownSite(ctx context.Context, t *testing.T, o grownOptions) *grownSite {
+// newEmptySite returns a site without servers.
+func newEmptySite(ctx context.Context, t *testing.T, o grownOptions) *grownSite {
 	t.Helper()
 	if plain() {
 		t.Skip("a plain directory has no servers")
@@ -66,13 +66,20 @@ func startGrownSite(ctx context.Context, t *testing.T, o grownOptions) *grownSit
 		Servers: harness.NewServers(t, dir), siteDaemons: &siteDaemons{t: t}, t: t, ctx: ctx, options: o,
 		servers: map[string]*grownServer{}, keys: []string{"--key-file", dir + "/keys"}, backups: dir + "/backups", ledger: newSiteLedger(),
 	}
-	defer t.Cleanup(g.killAll) // runs first, so that no mail server waits for a broken store
 	g.Program = dir + "/pillarbox"
 	if o.release != "" {
 		g.install(harness.ReleasedBinary(t, o.release))
 	} else {
 		g.install(harness.Binary(t))
 	}
+	return g
+}
+
+// startGrownSite returns a healthy site with mail and one backup. Its load is off.
+func startGrownSite(ctx context.Context, t *testing.T, o grownOptions) *grownSite {
+	t.Helper()
+	g := newEmptySite(ctx, t, o)
+	defer t.Cleanup(g.killAll) // runs first, so that no mail server waits for a broken store
 	g.step("start the cluster", g.startCluster)
 	if o.bucket {
 		g.step("start the bucket", g.startBucket)
@@ -204,11 +211,15 @@ func (g *grownSite) startBucket() {
 	g.pools = []string{"--pool", coldPool + "=" + file}
 }
 
+func (g *grownSite) joinAndMount(s *grownServer) {
+	conf := s.base + "/client"
+	g.Run(s.name, "join", "--conf", conf, g.admin("token", "create", "client", "client."+s.name))
+	g.mount(s, "mount."+s.name, g.withAccess("up", "--conf", conf)...)
+}
+
 func (g *grownSite) startMailHosts() {
 	for _, s := range g.mailHosts() {
-		conf := s.base + "/client"
-		g.Run(s.name, "join", "--conf", conf, g.admin("token", "create", "client", "client."+s.name))
-		g.mount(s, "mount."+s.name, g.withAccess("up", "--conf", conf)...)
+		g.joinAndMount(s)
 		s.startMailServers(g.t)
 		g.add("dovecot."+s.name, s, s.dovecot.master)
 		g.add("postfix."+s.name, s, s.postfix.master)

@@ -38,6 +38,9 @@ func run(m *testing.M) int {
 	if *siteSocket != "" {
 		return callSiteConsole(*siteSocket, flag.Args())
 	}
+	if *callerMode {
+		return serveCalls()
+	}
 	lock, err := os.Open(filepath.Dir(localHomes)) // each sandbox has its own
 	if err == nil && *siteLifetime == 0 {          // the grown site has no local users
 		err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)

@@ -35,7 +35,14 @@ func MountRequests(t testing.TB, conf string) (n uint64) {
 	return n
 }
 
+// MountStatsJSON returns all counters of that mount, as an encoded adminapi.MountStats.
+func MountStatsJSON(t testing.TB, conf string) string {
+	t.Helper()
+	return string(awaitStats(t, conf).raw)
+}
+
 type mountStats struct {
+	raw    json.RawMessage
 	Client *ClientCounters `json:"client"`
 	Ops    map[string]struct {
 		Count uint64 `json:"count"`
@@ -82,7 +89,10 @@ func readStats(ctx context.Context, conf string) (none mountStats, _ error) {
 	}
 	defer func() { _ = response.Body.Close() }()
 	var body mountStats
-	if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
+	if err := json.NewDecoder(response.Body).Decode(&body.raw); err != nil {
+		return none, err
+	}
+	if err := json.Unmarshal(body.raw, &body); err != nil {
 		return none, err
 	}
 	if body.Client == nil {

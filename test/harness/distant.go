@@ -12,7 +12,16 @@ import (
 )
 
 // DelayLine delays and drops the packets of one host. It needs no netem, which many kernels lack.
-type DelayLine struct{ oneWay, lostPerMillion atomic.Int64 }
+type DelayLine struct {
+	oneWay, lostPerMillion atomic.Int64
+	held                   sync.RWMutex
+}
+
+// Hold keeps back all packets, including those under way, until release is called.
+func (l *DelayLine) Hold() (release func()) {
+	l.held.Lock()
+	return l.held.Unlock
+}
 
 // SetLoss sets the percentage of packets that the line drops in each direction.
 func (l *DelayLine) SetLoss(percent float64) { l.lostPerMillion.Store(int64(percent * 1e4)) }
@@ -78,6 +87,8 @@ func (l *DelayLine) relay(from, to *os.File) {
 	}()
 	for f := range line {
 		time.Sleep(time.Until(f.due))
+		l.held.RLock()
 		_, _ = to.Write(f.data) // a lost frame, while the interface is down
+		l.held.RUnlock()
 	}
 }

@@ -1,0 +1,76 @@
+package e2e
+
+import (
+	"os"
+	"regexp"
+	"strings"
+
+	"pillarbox/fusefs"
+	"pillarbox/internal/adminapi"
+)
+
+// watchRestarts returns a check for a round without a stall. A request can still be slow, as on a
+// busy machine or in the rename of a folder, and each of those may restart its call.
+func (r *stallRound) watchRestarts() (check func()) {
+	if r.plan.kind != noStall {
+		return func() {}
+	}
+	var before []adminapi.MountStats
+	for _, h := range r.hosts {
+		before = append(before, h.stats(r.t))
+	}
+	return func() {
+		for i, h := range r.hosts {
+			now := h.stats(r.t)
+			restarts, slow := now.Restarts-before[i].Restarts, stalledRequests(now)-stalledRequests(before[i])
+			r.count("restarts in healthy rounds", int(restarts))
+			r.count("slow requests in healthy rounds", int(slow))
+			if restarts > slow {
+				r.violated(earlyRestart, "%s has restarted %d calls, but only %d requests took %v", h.name, restarts, slow, stalledCall)
+			}
+		}
+	}
+}
+
+// stalledRequests counts the slow requests of the kinds that can restart a call.
+func stalledRequests(stats adminapi.MountStats) (n uint64) {
+	for _, op := range []string{"lookup", "getattr", "setattr", "create", "mkdir", "link", "unlink", "rmdir", "rename"} {
+		for step, count := range stats.Ops[op].Steps {
+			if fusefs.StepEnd(step) > stalledCall {
+				n += count
+			}
+		}
+	}
+	return n
+}
+
+var (
+	bounceLine   = regexp.MustCompile(`status=bounced| \*\* `)
+	deferralLine = regexp.MustCompile(`status=deferred| == |` + stallUserPrefix + `.*Error: `)
+	deathLine    = regexp.MustCompile(`(?i)killed (with|by) signal|Panic: |Fatal: `)
+)
+
+// checkLogs looks for bounces, errors and ended processes.
+func (r *stallRound) checkLogs() {
+	for _, h := range r.hosts {
+		if h.fuse.Exited() || h.fuse.WorkerPid() != h.worker {
+			r.violated(endedProcess, "the mount of %s has crashed", h.name)
+			r.t.FailNow()
+		}
+		for _, path := range []string{h.virtual.log, h.exim.log, h.dovecot.log} {
+			text, err := os.ReadFile(path)
+			ok(r.t, "reading a log", err)
+			for line := range strings.SplitSeq(string(text[r.logRead[path]:]), "\n") {
+				switch line = h.name + " logs " + line; {
+				case bounceLine.MatchString(line):
+					r.violated(bouncedMail, "%s", line)
+				case deathLine.MatchString(line):
+					r.failed(h, endedProcess, line)
+				case deferralLine.MatchString(line):
+					r.failed(h, failedCall, line)
+				}
+			}
+			r.logRead[path] = len(text)
+		}
+	}
+}

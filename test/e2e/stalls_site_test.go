@@ -1,0 +1,89 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"pillarbox/internal/adminapi"
+	"pillarbox/test/harness"
+)
+
+// The accounts of the stall check.
+const (
+	stallUserPrefix = "stall-"
+
+	callsUser   = "stall-calls@example.org"
+	racesUser   = "stall-races@example.org"
+	foldersUser = "stall-folders@example.org"
+	virtualUser = "stall-virtual@example.org"
+	ldaUser     = "stall-lda@example.org"
+	leavingUser = "stall-leaving@example.org" // shell tools move its mail to heirUser
+	heirUser    = "stall-heir@example.org"
+)
+
+var (
+	lmtpUsers      = []string{"stall-lmtp0@example.org", "stall-lmtp1@example.org", "stall-lmtp2@example.org"}
+	deliveredUsers = append([]string{virtualUser, ldaUser}, lmtpUsers...)
+	stallMailUsers = append([]string{leavingUser, heirUser}, deliveredUsers...)
+	stallFileUsers = []string{callsUser, racesUser, foldersUser}
+)
+
+// startSeparateMailHosts starts three storage hosts, and two mail hosts behind delay lines.
+func startSeparateMailHosts(t *testing.T) *grownSite {
+	g := newEmptySite(t.Context(), t, grownOptions{})
+	g.addServer("s1")
+	g.addServer("s2")
+	g.keys, g.options.directLinks = nil, true
+	g.found(g.Servers, "d0")
+	g.addServer("d1")
+	g.addServer("d2")
+	for i := range 3 {
+		g.addDisk(g.Servers, fmt.Sprint("d", i), fmt.Sprint("osd.", i))
+	}
+	g.AwaitHealth("s1")
+	for _, s := range g.mailHosts() {
+		g.joinAndMount(s)
+		s.dovecotHost, s.dovecotSettings = s.name, "postmaster_address = postmaster@example.org"
+		s.dovecot = startDovecot(t, s.site)
+		g.add("dovecot."+s.name, s, s.dovecot.master)
+	}
+	ok(t, "chmod of the mount", os.Chmod(g.servers["s1"].mail, 0o755))
+	return g
+}
+
+// stallHost is a mail host of the stall check.
+type stallHost struct {
+	*grownServer
+	fuse    *siteDaemon
+	worker  int // the mount's process
+	hasOSD  bool
+	virtual *postfix // delivers with virtual(8)
+	exim    *ldaExim
+}
+
+func newStallHost(g *grownSite, s *grownServer) *stallHost {
+	h := &stallHost{grownServer: s, fuse: g.find("mount." + s.name), exim: newLDAExim(g.t, s)}
+	h.worker = h.fuse.WorkerPid()
+	h.hasOSD = slices.ContainsFunc(g.findAll(s.name), func(d *siteDaemon) bool { return d.kind() == "osd" })
+	second := &site{base: s.base + "/virtual", mail: s.mail, net: s.net}
+	second.postfixSettings = s.sample(g.t, "`/etc/postfix/main.cf`") + "default_transport = discard\n"
+	name, _, _ := strings.Cut(virtualUser, "@")
+	h.virtual = startPostfix(g.t, second, []string{name})
+	g.add("postfix.virtual."+s.name, s, h.virtual.master)
+	return h
+}
+
+func (h *stallHost) stats(t *testing.T) adminapi.MountStats {
+	return decode[adminapi.MountStats](t, harness.MountStatsJSON(t, h.base+"/client"))
+}
+
+// makeMaildir creates a durable Maildir.
+func makeMaildir(t *testing.T, dir string) {
+	for _, sub := range []string{"", "/tmp", "/new", "/cur"} {
+		mkdir(t, dir+sub, vmailID, 0o700)
+	}
+	must(t, 0, "sync", dir)
+}
