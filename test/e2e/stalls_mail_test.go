@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/emersion/go-imap/v2"
@@ -40,10 +41,23 @@ func (r *stallRound) prepareMail() (stock []letter) {
 	return stock
 }
 
+// startDovecotSenders returns after one delivery of each, so that the stall can meet any step of a later
+// one, however slow the machine is.
+func (r *stallRound) startDovecotSenders() {
+	var first sync.WaitGroup
+	for _, send := range []func(*rand.Rand, int){r.sendToExim, r.sendToLMTP} {
+		first.Add(1)
+		r.repeat(0, 200*time.Millisecond, func(random *rand.Rand, n int) {
+			if send(random, n); n == 0 {
+				first.Done()
+			}
+		})
+	}
+	r.await(&first)
+}
+
 func (r *stallRound) startMail(stock []letter) {
 	r.repeat(0, 100*time.Millisecond, r.sendToPostfix)
-	r.repeat(0, 200*time.Millisecond, r.sendToExim)
-	r.repeat(0, 200*time.Millisecond, r.sendToLMTP)
 	r.repeat(r.plan.lead-700*time.Millisecond, 80*time.Millisecond, func(random *rand.Rand, n int) {
 		if n < len(stock) {
 			r.moveByShell(stock[n], []string{`mv "$1" "$2"`, `cp "$1" "$2" && rm "$1"`}[random.IntN(2)])

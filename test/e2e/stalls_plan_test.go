@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"math/rand/v2"
+	"syscall"
 	"time"
 )
 
@@ -72,7 +73,8 @@ func (k stallKind) begin(h *stallHost) (end func()) {
 		h.line.SetLoss(100)
 		return func() { h.line.SetLoss(0) }
 	case frozenMount:
-		h.fuse.Freeze()
+		// Freeze would wait for every thread, but one in an invalidation can wait in the kernel for a stopped one.
+		h.fuse.Signal(syscall.SIGSTOP)
 		return h.fuse.Thaw
 	}
 	return func() {}

@@ -95,6 +95,7 @@ func (c *stallCheck) runRound(p stallPlan) {
 	stock := r.prepareMail()
 	checkRestarts := r.watchRestarts()
 	r.other.line.SetRoundTrip(2 * time.Millisecond)
+	r.startDovecotSenders()
 	r.startCalls()
 	r.startMail(stock)
 	time.Sleep(p.lead / 2) // with the delay from the start, a stall would meet only the first steps of a delivery
@@ -106,7 +107,7 @@ func (c *stallCheck) runRound(p stallPlan) {
 	for _, h := range c.hosts {
 		h.line.SetRoundTrip(0)
 	}
-	r.awaitWorkers()
+	r.await(&r.workers)
 	checkRestarts()
 	r.awaitQueues()
 	if r.stalled.hasOSD {
@@ -164,9 +165,9 @@ func (r *stallRound) visitDelay() time.Duration {
 	return r.plan.lead + millisBetween(r.random, 200, 1000)
 }
 
-func (r *stallRound) awaitWorkers() {
+func (r *stallRound) await(workers *sync.WaitGroup) {
 	done := make(chan struct{})
-	go func() { r.workers.Wait(); close(done) }()
+	go func() { workers.Wait(); close(done) }()
 	select {
 	case <-done:
 	case <-time.After(harness.Timeout):
