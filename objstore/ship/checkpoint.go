@@ -180,6 +180,7 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 	if err := s.publish(ctx, m); err != nil {
 		return err
 	}
+	s.endResend()
 	s.ends, s.grown, s.picture, s.stamped = kept, 0, nil, m.Since
 	s.mu.Lock()
 	s.stats.Checkpoints++

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,13 +33,18 @@ found = [(part[0].split()[2], part[1].split()[1], part[1].split()[-1]) for part 
 assert found == [(b"1", b"old", b"end-old"), (b"3", b"small", b"end-small")], found'`
 
 func emptyBucket(h *host, s3 *harness.S3Server) {
+	deleteObjects(h, s3, func(all []string) []string { return all })
+}
+
+// deleteObjects deletes the objects that choose selects from the sorted names.
+func deleteObjects(h *host, s3 *harness.S3Server, choose func([]string) []string) {
 	t := h.t
 	h.write("/root/direct.json", strings.ReplaceAll(h.run("cat "+poolFile), "10.77.0.1:9000", s3.Addr))
 	bucket, _, err := shipping.OpenLocation(t.Context(), h.path("/root/direct.json"))
 	must(t, err)
 	var names []string
 	must(t, pool.Each(t.Context(), bucket, func(o pool.Object) error { names = append(names, o.Name); return nil }))
-	must(t, bucket.Delete(t.Context(), names))
+	must(t, bucket.Delete(t.Context(), choose(names)))
 }
 
 func TestWalkthroughBucketRepair(t *testing.T) {
@@ -93,4 +99,27 @@ func TestWalkthroughBucketRepair(t *testing.T) {
 	s2.startMailServers()
 	mail.check(s2)
 	w.finish()
+}
+
+func TestAdoptRepairsPartOfLog(t *testing.T) {
+	harness.Long(t)
+	s3 := harness.MinIO(t)
+	s1 := newBucketSite(t, s3, "s1").hosts["s1"]
+	s1.run(newServer + withBucket)
+	const adopt, resent = "pillarbox setup --adopt" + withBucket + " 2>&1", "uploading the whole store again"
+	for _, kind := range []string{"c", "r"} { // the last part of the checkpoint; the end of the log
+		s1.deliverLarge(kind)
+		s1.awaitShipped()
+		deleteObjects(s1, s3, func(names []string) []string {
+			names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, "meta/00000001/"+kind) })
+			return names[len(names)-1:]
+		})
+		if out := s1.run(adopt); !strings.Contains(out, resent) {
+			t.Errorf("setup missed the loss of an object %q:\n%s", kind, out)
+		}
+		s1.run("pillarbox restore --dry-run --from " + poolFile + " --key-file " + keyFile)
+	}
+	if out := s1.run(adopt); strings.Contains(out, resent) {
+		t.Errorf("setup replaced an intact log:\n%s", out)
+	}
 }

@@ -300,6 +300,6 @@ func (m *machine) addBucketUse(ctx context.Context) {
 	}
 	if m.server {
 		m.add("start log shipping", m.startShipper)
-		m.add("wait until the store can be restored from the bucket", m.awaitFirstCopy)
+		m.add("wait until the store can be restored from the bucket", m.awaitRestorable)
 	}
 }

@@ -1,0 +1,69 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/offsite/restore"
+	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
+	"pillarbox/objstore/ship"
+)
+
+// awaitRestorable follows the restart of the shipper. The shipper's reports say nothing about
+// objects that it uploaded earlier, so the log of an adopted bucket is also read back.
+func (m *machine) awaitRestorable(ctx context.Context) error {
+	adoptsLog := m.bucket.adopt && m.host.settings.Get("ship", "ship") == m.bucket.pool
+	if err := m.awaitFirstCopy(ctx); err != nil || !adoptsLog {
+		return err
+	}
+	if err := m.checkOwnsLog(ctx); err != nil {
+		return err
+	}
+	err := restore.CheckMetadata(ctx, m.opt.Bucket, m.opt.KeyFile)
+	if lacksObjects(err) {
+		m.env.Progress("  uploading the whole store again: " + terminal.OneLine(err))
+		if err := m.resendLog(ctx); err != nil {
+			return err
+		}
+		err = restore.CheckMetadata(ctx, m.opt.Bucket, m.opt.KeyFile)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot read the shipped log back: %w; see docs/bucket-repair.md", err)
+	}
+	return nil
+}
+
+func lacksObjects(err error) bool {
+	return errors.Is(err, objstore.Corrupt) || errors.Is(err, objstore.NotFound) || errors.Is(err, ship.ErrStale)
+}
+
+// checkOwnsLog fails unless this host has the active shipper. Only the restart of that shipper
+// records the end of the log in the manifest, so that a reader notices the loss of the newest objects.
+func (m *machine) checkOwnsLog(ctx context.Context) error {
+	keys, err := seal.ReadKeys(m.opt.KeyFile)
+	if err != nil {
+		return err
+	}
+	owner, err := ship.FindOwner(ctx, m.bucket.store, keys)
+	if err != nil {
+		return err
+	}
+	st, err := ship.LoadState(m.host.settings.Get("ship", "data"))
+	if errors.Is(err, objstore.NotFound) || err == nil && st.ID != owner.ID {
+		return fmt.Errorf("only the server that ships the log can check and repair it; run this command on %s", terminal.Escape(owner.Host))
+	}
+	return err
+}
+
+func (m *machine) resendLog(ctx context.Context) error {
+	if err := systemctl(ctx, "stop", shipService.unit()); err != nil {
+		return err
+	}
+	if err := errors.Join(ship.RequestResend(m.host.settings.Get("ship", "data")), m.startService(ctx, shipService)); err != nil {
+		return err
+	}
+	return m.awaitFirstCopy(ctx)
+}

@@ -1,0 +1,40 @@
+package ship
+
+import (
+	"maps"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestResendReplacesLostObjects(t *testing.T) {
+	for _, lost := range []string{partName(1, 1, 0), runName(1, 1, 2), manifestName(1)} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBench(t)
+			ship := func() Stats {
+				s := b.start(func(o *Options) { o.Every, o.Grow = 30*time.Second, 1<<30 })
+				for range 5 {
+					b.src.change()
+					b.settle(s)
+				}
+				must(t, s.Close())
+				return s.Stats()
+			}
+			b.src.change()
+			ship()
+			must(t, b.store.Delete(t.Context(), []string{lost}))
+			if _, _, err := rebuild(t.Context(), b.store, b.keys); err == nil {
+				t.Fatalf("the loss of %s has no effect", lost)
+			}
+			must(t, RequestResend(b.dir))
+			must(t, RequestResend(b.dir))
+			ship()
+			if state, _, err := rebuild(t.Context(), b.store, b.keys); err != nil || !maps.Equal(state, b.src.state) {
+				t.Errorf("after the loss of %s: %v, %v", lost, state, err)
+			}
+			if n := ship().Checkpoints; n != 0 {
+				t.Errorf("after the loss of %s, a later start wrote %d checkpoints", lost, n)
+			}
+		})
+	}
+}
