@@ -13,12 +13,15 @@ import (
 // Reader reads the cache of a mount, which may be running. It changes nothing.
 type Reader struct{ dir string }
 
-// NewReader uses Dir, Store and Founder of the options. It refuses the chunks of an earlier cluster.
+// NewReader uses Dir, Store and Founder of the options. It refuses the chunks of an earlier
+// cluster, and a directory that no mount of the store has used.
 func NewReader(o Options) (*Reader, error) {
-	if _, err := os.ReadDir(o.Dir); err != nil {
+	r := &Reader{filepath.Join(o.Dir, o.Store)}
+	if _, err := os.ReadDir(r.dir); errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s is not a disk cache of this store: %w", o.Dir, err)
+	} else if err != nil {
 		return nil, fmt.Errorf("read the disk cache: %w", err)
 	}
-	r := &Reader{filepath.Join(o.Dir, o.Store)}
 	switch founder, err := os.ReadFile(filepath.Join(r.dir, founderFile)); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:

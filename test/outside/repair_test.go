@@ -70,6 +70,7 @@ func TestRepairOfLostBodies(t *testing.T) {
 		must(os.Truncate(name, 1000))
 	}
 
+	refuses(t, "is not a disk cache of this store", append([]string{"verify", "cloud", "--repair", "--data", h.node.Data, "--cache-dir", t.TempDir()}, h.access...)...)
 	h.repair(0, 0, 3, "--cache-dir", rotten)
 	h.repair(0, 2, 1, "--cache-dir", rotten, "--from", backups)
 	h.repair(1, 0, 0, "--cache-dir", cache, "--from", backups)

@@ -52,7 +52,7 @@ func newRepairer(ctx context.Context, s *node.Store, to pool.Store, opt Options)
 	r = &repairer{s: s, to: to, backups: shipping.BodySearch{Log: from.Log, Progress: func(_, _ int64) {}}}
 	if from.CacheDir != "" {
 		if r.cache, err = diskcache.NewReader(diskcache.Options{Dir: from.CacheDir, Store: cm.FSID, Founder: cm.Founder}); err != nil {
-			return nil, fmt.Errorf("%w; to repair without it, add --cache-dir off", err)
+			return nil, fmt.Errorf("%w; give the mount's --cache-dir, or --cache-dir off to repair without a cache", err)
 		}
 	}
 	if from.Backups != "" {
