@@ -54,19 +54,65 @@ func (s BodySearch) Run(ctx context.Context, lost LostBodies, take func(ship.Len
 	return nil
 }
 
-// match returns the lost chunks that a backup can supply. An equal ID does
-// not prove equal contents: a store that was started from a copy of its directory
-// reuses IDs. The backup must also have a file that uses the chunk, and that is unchanged or has only grown.
+// match returns the lost chunks that the intact objects of a backup can supply.
 func (s BodySearch) match(ctx context.Context, t time.Time, lost LostBodies) (ship.Lengths, error) {
 	backup, err := s.Backups.Get(ctx, t)
-	if err == nil {
-		backup, err = s.Backups.Select(ctx, backup, lost.Volumes()...)
-	}
 	if err != nil {
 		return nil, err
 	}
-	offered, err := s.Backups.Bodies(ctx, backup)
-	maps.DeleteFunc(offered, func(id objstore.ChunkID, _ uint32) bool { return lost[id] == nil })
+	all, warned := ship.Lengths{}, map[string]bool{}
+	warn := func(damage error) {
+		if !warned[damage.Error()] {
+			warned[damage.Error()] = true
+			s.Log.Warn("skipping a damaged object of a backup", "backup", t, "err", damage)
+		}
+	}
+	return all, readIntact(lost.Volumes(), warn, func(vols []objstore.VolumeID) error {
+		selected, err := s.Backups.Select(ctx, backup, vols...)
+		if err != nil {
+			return err
+		}
+		offered, err := s.matchSelected(ctx, selected, lost, warn)
+		keepLongest(all, offered, lost)
+		return err
+	})
+}
+
+// readIntact passes items to read, in order. After damage it repeats each half, until it can skip a single item.
+func readIntact[T any](items []T, skipped func(error), read func([]T) error) error {
+	err := read(items)
+	if !errors.Is(err, objstore.Corrupt) {
+		return err
+	}
+	if len(items) <= 1 {
+		skipped(err)
+		return nil
+	}
+	if err := readIntact(items[:len(items)/2], skipped, read); err != nil {
+		return err
+	}
+	return readIntact(items[len(items)/2:], skipped, read)
+}
+
+// keepLongest adds the lost chunks of src to dst.
+func keepLongest(dst, src ship.Lengths, lost LostBodies) {
+	for id, length := range src {
+		if lost[id] != nil {
+			dst[id] = max(dst[id], length)
+		}
+	}
+}
+
+// matchSelected is match for a result of Backups.Select. An equal ID does
+// not prove equal contents: a store that was started from a copy of its directory
+// reuses IDs. The backup must also have a file that uses the chunk, and that is unchanged or has only grown.
+func (s BodySearch) matchSelected(ctx context.Context, backup *ship.Backup, lost LostBodies, skipped func(error)) (ship.Lengths, error) {
+	offered := ship.Lengths{}
+	err := readIntact(backup.Index, skipped, func(index []string) error {
+		held, err := s.Backups.Bodies(ctx, &ship.Backup{Index: index})
+		keepLongest(offered, held, lost)
+		return err
+	})
 	if err != nil || len(offered) == 0 {
 		return nil, err
 	}
@@ -77,13 +123,14 @@ func (s BodySearch) match(ctx context.Context, t time.Time, lost LostBodies) (sh
 		}
 	}
 	var files volume.MapView
-	err = s.Backups.Read(ctx, backup.Parts, func(d volume.Delta) error {
+	apply := func(d volume.Delta) error {
 		files.Apply(slices.DeleteFunc(d, func(w volume.Write) bool {
 			ino, _ := volume.KeyInode(w.Key)
 			return !volume.IsExtentKey(w.Key) || !users[ino]
 		}))
 		return nil
-	}, s.Progress)
+	}
+	err = readIntact(backup.Parts, skipped, func(parts []string) error { return s.Backups.Read(ctx, parts, apply, s.Progress) })
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +139,7 @@ func (s BodySearch) match(ctx context.Context, t time.Time, lost LostBodies) (sh
 		return !slices.ContainsFunc(lost[id], func(u chunkUse) bool { return u.existsIn(&files) })
 	})
 	if n := before - len(offered); n > 0 {
-		s.Log.Warn("not using some bodies of a backup, because their files have changed", "backup", t, "bodies", n)
+		s.Log.Warn("not using some bodies of a backup, because their files have changed", "backup", backup.Time, "bodies", n)
 	}
 	return offered, nil
 }
