@@ -120,7 +120,7 @@ type WarmupLine struct {
 	Error  string
 }
 
-// PoolDamage lists the damaged chunks of an external pool, or the first MaxPoolDamage.
+// PoolDamage lists the damaged chunks of an external pool. The last of MaxPoolDamage entries has Overflow set.
 type PoolDamage struct {
 	Pool  int
 	Reads []seal.FailedRead

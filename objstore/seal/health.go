@@ -50,6 +50,9 @@ func (s *Store) Damaged(ctx context.Context) []objstore.ChunkID {
 type FailedRead struct {
 	Chunk  objstore.ChunkID `json:"chunk"`
 	Offset uint32           `json:"offset"`
+
+	// Overflow marks an entry that stands for all damage in Chunk's pool that did not fit into the list.
+	Overflow bool `json:"overflow,omitempty"`
 }
 
 // KeepFailedReads adds the failed reads of an earlier process to those that Damaged reports.
@@ -61,13 +64,21 @@ func (s *Store) KeepFailedReads(known []FailedRead, save func([]FailedRead) erro
 	for _, r := range known {
 		f.put(r)
 	}
-	f.saveTo, f.dirty = save, len(f.offsets) != len(known)
+	f.saveTo, f.dirty = save, len(f.offsets)+len(f.overflow) != len(known)
 }
 
 // ForgetFailedRead removes a chunk that no file uses from those that Damaged reports.
 func (s *Store) ForgetFailedRead(id objstore.ChunkID) {
 	s.failed.forget(id)
 	s.failed.save()
+}
+
+// HasUnlistedDamage reports whether a pool had more damage than Damaged can list. Only SetFailedReads clears that.
+func (s *Store) HasUnlistedDamage(pool int) bool {
+	s.failed.mu.Lock()
+	defer s.failed.mu.Unlock()
+	_, ok := s.failed.overflow[pool]
+	return ok
 }
 
 const maxFailedReads = 1000
@@ -78,10 +89,11 @@ type failedReads struct {
 
 	saving sync.Mutex // before mu
 
-	mu      sync.Mutex
-	offsets map[objstore.ChunkID]uint32
-	saveTo  func([]FailedRead) error // may be nil
-	dirty   bool
+	mu       sync.Mutex
+	offsets  map[objstore.ChunkID]uint32
+	overflow map[int]objstore.ChunkID // by pool: the first chunk that did not fit
+	saveTo   func([]FailedRead) error // may be nil
+	dirty    bool
 }
 
 // note records the outcome of a read. A change is saved before the read returns.
@@ -95,7 +107,7 @@ func (f *failedReads) note(id objstore.ChunkID, off uint32, n int, err error) {
 	changed := false
 	switch {
 	case corrupt && !known:
-		changed = f.put(FailedRead{id, off})
+		changed = f.put(FailedRead{Chunk: id, Offset: off})
 	case !corrupt && known && off <= at && int(at-off) < n:
 		delete(f.offsets, id)
 		changed = true
@@ -107,15 +119,19 @@ func (f *failedReads) note(id objstore.ChunkID, off uint32, n int, err error) {
 	}
 }
 
-// put needs mu. It returns false if the list is full.
+// put needs mu. It reports whether it has changed anything.
 func (f *failedReads) put(r FailedRead) bool {
-	if len(f.offsets) >= maxFailedReads {
+	if !f.used.Swap(true) {
+		f.offsets, f.overflow = map[objstore.ChunkID]uint32{}, map[int]objstore.ChunkID{}
+	}
+	if !r.Overflow && len(f.offsets) < maxFailedReads {
+		f.offsets[r.Chunk] = r.Offset
+		return true
+	}
+	if _, known := f.overflow[r.Chunk.Pool()]; known || r.Chunk.Resident() {
 		return false
 	}
-	if !f.used.Swap(true) {
-		f.offsets = map[objstore.ChunkID]uint32{}
-	}
-	f.offsets[r.Chunk] = r.Offset
+	f.overflow[r.Chunk.Pool()] = r.Chunk
 	return true
 }
 
@@ -144,7 +160,10 @@ func (f *failedReads) save() {
 	}
 	reads := make([]FailedRead, 0, len(f.offsets))
 	for id, off := range f.offsets {
-		reads = append(reads, FailedRead{id, off})
+		reads = append(reads, FailedRead{Chunk: id, Offset: off})
+	}
+	for _, id := range f.overflow {
+		reads = append(reads, FailedRead{Chunk: id, Overflow: true})
 	}
 	f.dirty = false
 	f.mu.Unlock()

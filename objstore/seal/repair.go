@@ -33,6 +33,7 @@ func (s *Store) SetFailedReads(pool int, reads []FailedRead) {
 			delete(f.offsets, id)
 		}
 	}
+	delete(f.overflow, pool)
 	for _, r := range reads {
 		f.put(r)
 	}

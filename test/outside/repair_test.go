@@ -2,6 +2,7 @@ package outside
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"pillarbox/internal/adminapi"
 	"pillarbox/test/harness"
 	"pillarbox/test/provider"
 )
@@ -100,4 +102,36 @@ func TestVerifyReportsNoDamageWithoutAccess(t *testing.T) {
 	if verify.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), "cannot check") || strings.Contains(string(out), ": at 0") {
 		t.Errorf("verify: %v\n%s", verify.ProcessState, out)
 	}
+}
+
+// loseBodies deletes all bodies at the provider.
+func (h *host) loseBodies() {
+	h.Helper()
+	if err := h.pool.Delete(h.Context(), slices.Collect(maps.Keys(h.bodies()))); err != nil {
+		h.Fatal(err)
+	}
+}
+
+func TestHealthRemembersUnlistedDamage(t *testing.T) {
+	harness.Long(t)
+	settings, _ := provider.Pillarbox(t)
+	h := newHost(t, "s3", settings)
+	dir, body := filepath.Join(h.maildir("alice"), "new"), message(harness.Rand(t), 70_000)
+	for i := range adminapi.MaxPoolDamage + 1 {
+		h.write(filepath.Join(dir, fmt.Sprint(i)), body)
+	}
+	h.shipped()
+	h.node.Term()
+	h.loseBodies()
+	verify := append([]string{"verify", "cloud", "--data", h.node.Data}, h.access...)
+	refuses(t, "missing or damaged in pool", verify...)
+	h.node.Restart()
+	if err := os.RemoveAll(dir); err != nil {
+		t.Fatal(err)
+	}
+	h.awaitHealth("more damaged bodies than health can track")
+	h.node.Term()
+	h.run(verify...)
+	h.node.Restart()
+	h.awaitHealth("HEALTH_OK")
 }

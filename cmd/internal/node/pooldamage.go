@@ -45,7 +45,7 @@ func (s *Store) keepPoolDamage(d *datadir.Dir) {
 		err := savePoolDamage(name, slices.DeleteFunc(reads, func(r seal.FailedRead) bool {
 			_, _, pack := r.Chunk.Pack()
 			// A cluster's mount cannot tell when a pack has been deleted, so its entry would never clear.
-			return m.OutsideOf(r.Chunk) == nil || pack && s.Local == nil
+			return m.OutsideOf(r.Chunk) == nil || pack && s.Local == nil && !r.Overflow
 		}))
 		if err != nil {
 			log.Warn("cannot save the list of damaged bodies in external pools; retrying", "file", name, "err", err)
@@ -88,6 +88,11 @@ func (s *Store) poolDamage(ctx context.Context) (errs []error) {
 	lines := health.Describe(ctx, s.FS, files[:min(len(files), mon.MaxDamaged)])
 	if more := len(files) - mon.MaxDamaged; more > 0 {
 		lines = append(lines, fmt.Sprintf("at least %s damaged; 'pillarbox verify' lists them all", plural.Count(more, "more file is", "more files are")))
+	}
+	for _, p := range m.Pools {
+		if p.Outside != nil && s.Store.HasUnlistedDamage(p.ID) {
+			lines = append(lines, fmt.Sprintf("pool %s had more damaged bodies than health can track; run 'pillarbox verify %[1]s' to list the remaining ones", p.Name))
+		}
 	}
 	if _, err := os.Lstat(s.poolDamageFile + unreadableSuffix); err == nil && s.poolDamageFile != "" {
 		lines = append(lines, fmt.Sprintf("the list of damaged bodies was unreadable; run 'pillarbox verify', then remove %s", s.poolDamageFile+unreadableSuffix))

@@ -101,6 +101,9 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	if err := v.repairPending(ctx); err != nil {
 		return nil, err
 	}
+	if s.Local != nil && v.ForHealth != nil { // the stopped store saves this for its next start
+		s.Store.SetFailedReads(v.pool.ID, v.ForHealth.Reads)
+	}
 	if err := s.Client.EmptyOutside(ctx); err != nil {
 		return nil, err
 	}
@@ -170,7 +173,7 @@ func (v *verifier) report(ctx context.Context, e fileExtent, cause error) {
 		v.ForHealth = nil
 	}
 	if h := v.ForHealth; h != nil && len(h.Reads) < adminapi.MaxPoolDamage {
-		h.Reads = append(h.Reads, seal.FailedRead{Chunk: e.Chunk, Offset: e.ChunkOff})
+		h.Reads = append(h.Reads, seal.FailedRead{Chunk: e.Chunk, Offset: e.ChunkOff, Overflow: len(h.Reads) == adminapi.MaxPoolDamage-1})
 	}
 	d := Damage{Path: e.path, Offset: e.Off, Length: e.Len, Error: cause.Error()}
 	if path, ok := v.trashed.formerPath(ctx, v.s, e.ino); ok {

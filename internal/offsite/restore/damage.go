@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"encoding/json"
+	"slices"
 
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/offsite"
@@ -19,8 +20,13 @@ func (f Findings) hasDamage() bool { return f.LostFiles+len(f.MetadataErrors) > 
 // notePoolDamage collects the lost bodies that belong in an external pool of the new store. No OSD checks those.
 func (r *driver) notePoolDamage(b *batch) {
 	for id := range b.lost {
-		if b.from.found != nil && b.from.about.Map.OutsideOf(id) != nil && len(r.poolDamage) < maxPoolDamage {
-			r.poolDamage = append(r.poolDamage, seal.FailedRead{Chunk: id})
+		if b.from.found == nil || b.from.about.Map.OutsideOf(id) == nil {
+			continue
+		}
+		full := len(r.poolDamage) >= maxPoolDamage
+		samePool := func(read seal.FailedRead) bool { return read.Chunk.Pool() == id.Pool() }
+		if !full || !slices.ContainsFunc(r.poolDamage[maxPoolDamage:], samePool) {
+			r.poolDamage = append(r.poolDamage, seal.FailedRead{Chunk: id, Overflow: full})
 		}
 	}
 }
