@@ -28,8 +28,10 @@ func cacheCommand() *cli.Command {
 		{
 			Name: "drop", Usage: "evict files and directories from the local cache", ArgsUsage: "PATH...",
 			Description: "Evicts bodies from the disk cache and the kernel's page cache, and the metadata of the accounts that contain " +
-				"them. Uncommitted writes are not affected. The mount fetches evicted data again on demand.",
-			Flags: []cli.Flag{format}, Action: runCacheDrop,
+				"them. Uncommitted writes are not affected. The mount fetches evicted data again on demand.\n\n" +
+				"First downloads the cached bodies of external pools, and leaves the disk cache unchanged if a pool has lost one or cannot be read.",
+			Flags:  []cli.Flag{format, &cli.BoolFlag{Name: "force", Usage: "do not check the external pools; may delete the last copy of some mail"}},
+			Action: runCacheDrop,
 		},
 	}}
 }
@@ -127,7 +129,7 @@ func runCacheDrop(c *cli.Context) error {
 	}
 	var all adminapi.Dropped
 	for _, files := range trees {
-		d, derr := adminapi.Drop.Call(c.Context, files.Mount, adminapi.TreeRequest{Inos: files.Inos})
+		d, derr := adminapi.Drop.Call(c.Context, files.Mount, adminapi.TreeRequest{Inos: files.Inos, Force: c.Bool("force")})
 		all = adminapi.Dropped{Bodies: all.Bodies + d.Bodies, Bytes: all.Bytes + d.Bytes, Files: all.Files + d.Files}
 		err = errors.Join(err, derr)
 	}

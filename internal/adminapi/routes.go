@@ -111,6 +111,8 @@ type CommandResult struct {
 type TreeRequest struct {
 	Inos []objstore.Ino
 	Max  uint64 // bytes of bodies to load; 0 for the size of the disk cache
+
+	Force bool `json:",omitempty"` // drop bodies without a check for last copies
 }
 
 // WarmupLine is the progress of a warmup.

@@ -135,3 +135,28 @@ func TestHealthRemembersUnlistedDamage(t *testing.T) {
 	h.node.Restart()
 	h.awaitHealth("HEALTH_OK")
 }
+
+func TestCacheDropKeepsLastCopies(t *testing.T) {
+	settings, _ := provider.Pillarbox(t)
+	cache := t.TempDir()
+	h := newHost(t, "s3", settings, "--cache-dir", cache, "--cache-free", "1MiB")
+	random := harness.Rand(t)
+	for _, user := range []string{"alice", "bob", "carol"} {
+		h.write(filepath.Join(h.maildir(user), "new", "m"), message(random, 300_000))
+	}
+	if err := os.Remove(filepath.Join(h.maildir("carol"), "new", "m")); err != nil {
+		t.Fatal(err)
+	}
+	h.shipped()
+	h.node.Term()
+	h.loseBodies()
+	h.node.Restart()
+	refuses(t, "the last copy of 2 bodies", "cache", "drop", h.node.Mount)
+	h.run("cache", "drop", "--force", h.maildir("bob"))
+	h.node.Term()
+	h.repair(1, 0, 1, "--cache-dir", cache)
+	h.node.Restart()
+	if out := h.run("cache", "drop", h.maildir("alice")); !strings.Contains(out, "1 body") {
+		t.Errorf("cache drop after the repair: %s", out)
+	}
+}

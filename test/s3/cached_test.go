@@ -90,7 +90,10 @@ func TestCacheOfOneHost(t *testing.T) {
 	if out := must(try("warmup", n.Mount)); !strings.Contains(out, "0 B of bodies fetched") {
 		t.Errorf("warmup: %s", out)
 	}
-	must(try("cache", "drop", n.Mount))
+	if out, err := try("cache", "drop", n.Mount); err == nil || len(kept()) == 0 {
+		t.Errorf("cache drop with the provider gone: %v\n%s", err, out)
+	}
+	must(try("cache", "drop", "--force", n.Mount))
 	for expired := range harness.Poll() {
 		if len(kept()) == 0 {
 			break

@@ -26,6 +26,7 @@ const confirm = "yes"
 var (
 	RemoveOSD    = declare("force", "osd rm")
 	RemovePool   = declare("force", "pool rm")
+	DropCache    = declare("force", "cache drop")
 	Rejoin       = declare("force", "rejoin")
 	Failback     = declare("", "failback")
 	ForgetKey    = declare("abandon-backups", "key forget")
