@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
@@ -55,5 +56,29 @@ func TestBodySearchSkipsOnlyDamagedObjects(t *testing.T) {
 	}
 	if fewest != 2 {
 		t.Errorf("one damaged object left the bodies of %d accounts, want 2 of 3", fewest)
+	}
+}
+
+func TestBodySearchAcceptsOverwrittenFile(t *testing.T) {
+	s := openStore(t, t.TempDir(), testMap(), 1)
+	mbox := s.apply(objstore.Create{Parent: s.addAccount("alice"), Name: "inbox", Mode: objstore.ModeRegular | 0o600}).Attr
+	id, err := s.Client.NewChunk(t.Context(), mbox.Ino, 0)
+	must(t, err)
+	must(t, s.Client.PutChunk(t.Context(), id, message(0)))
+	s.apply(objstore.Write{Ino: mbox.Ino, Size: messageSize, Extents: []objstore.Extent{{Len: messageSize, Kind: objstore.Pooled, Chunk: id}}})
+	opt := s.backUp()
+	s.apply(objstore.Write{Ino: mbox.Ino, Size: messageSize, Extents: []objstore.Extent{{Off: 100, Len: 2, Kind: objstore.Inline, Data: []byte("RO")}}})
+	for name, c := range map[string]struct {
+		atime int64
+		want  int
+	}{
+		"same atime":      {mbox.Atime, 1},
+		"truncated atime": {time.Unix(0, mbox.Atime).Truncate(time.Second).UnixNano(), 1},
+		"another file":    {mbox.Atime + 1, 0},
+	} {
+		s.apply(objstore.SetAttr{Ino: mbox.Ino, Set: objstore.SetAtime | objstore.SetMtime, Atime: c.atime, Mtime: time.Now().UnixNano()})
+		if found := s.searchBackups(opt, mbox.Ino); len(found) != c.want {
+			t.Errorf("%s: the backup offers %v", name, found)
+		}
 	}
 }

@@ -105,7 +105,7 @@ func keepLongest(dst, src ship.Lengths, lost LostBodies) {
 
 // matchSelected is match for a result of Backups.Select. An equal ID does
 // not prove equal contents: a store that was started from a copy of its directory
-// reuses IDs. The backup must also have a file that uses the chunk, and that is unchanged or has only grown.
+// reuses IDs. The backup must also have the chunk at the same place of the same file.
 func (s BodySearch) matchSelected(ctx context.Context, backup *ship.Backup, lost LostBodies, skipped func(error)) (ship.Lengths, error) {
 	offered := ship.Lengths{}
 	err := readIntact(backup.Index, skipped, func(index []string) error {
@@ -161,17 +161,26 @@ type chunkUse struct {
 	extent       objstore.Extent
 }
 
-// existsIn reports whether an earlier state has the same extent in the same file.
+// existsIn reports whether an earlier state has the extent's bytes at the same place of the same
+// file. A later overwrite, as of a flag in an mbox, may have split that extent.
 func (u chunkUse) existsIn(v volume.View) bool {
-	old, err := volume.GetAttr(v, u.file)
-	unchanged := old.Size == u.size && old.Mtime == u.mtime
-	appended := old.Size < u.size && old.Atime == u.atime // reads leave the atime at the nanosecond of creation
-	if err != nil || !unchanged && !appended {
+	if old, err := volume.GetAttr(v, u.file); err != nil || !u.descendsFrom(&old) {
 		return false
 	}
 	want := u.extent
 	extents, err := volume.Extents(v, u.file, want.Off, uint64(want.Len))
 	return err == nil && slices.ContainsFunc(extents, func(e objstore.Extent) bool {
-		return e.Chunk == want.Chunk && e.Off == want.Off && e.ChunkOff == want.ChunkOff && e.Len == want.Len
+		covers := e.Off <= want.Off && want.End() <= e.End()
+		return e.Chunk == want.Chunk && covers && want.Off-e.Off+uint64(e.ChunkOff) == uint64(want.ChunkOff)
 	})
+}
+
+// descendsFrom reports whether old is the same or an earlier version of the file. Reads leave the
+// atime at the time of creation, but Dovecot truncates the times of an mbox to seconds.
+func (u chunkUse) descendsFrom(old *objstore.Attr) bool {
+	const second = int64(time.Second)
+	unchanged := old.Size == u.size && old.Mtime == u.mtime
+	sameFile := old.Atime == u.atime || old.Atime/second*second == u.atime
+	earlier := old.Size < u.size || old.Mtime/second <= u.mtime/second
+	return unchanged || sameFile && earlier
 }
