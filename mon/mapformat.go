@@ -146,7 +146,7 @@ func (m *Monitor) cmdUpgradeStatus(ctx context.Context, _ moncmd.None) (st moncm
 	if err != nil {
 		return st, err
 	}
-	st = moncmd.Upgrade{Enabled: cm.Allows(objstore.FeatureLosses), Daemons: []string{}, Clients: []string{}}
+	st = moncmd.Upgrade{Enabled: cm.Allows(objstore.FeatureLosses), Daemons: []string{}, Clients: []string{}, Format: objstore.MapFormat}
 	daemons, daemonErr := daemonsWithout(ctx, m, cm, objstore.MapFormat)
 	clients, err := m.clientsWithout(ctx, objstore.MapFormat)
 	st.Daemons, st.Clients = append(st.Daemons, daemons...), append(st.Clients, clients...)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/terminal"
-	"pillarbox/internal/monop"
 )
 
 func upgradeCommand() *cli.Command {
@@ -20,14 +18,11 @@ func upgradeCommand() *cli.Command {
 		Description: "The store must be running. After --enable, monitors and OSDs cannot be downgraded. Mounts and gateways of older releases keep working.",
 		Flags:       append(reportFlags(), &cli.BoolFlag{Name: "enable", Usage: "enable this release's formats, unless a monitor or OSD is behind"}),
 		Action: noOperands(func(c *cli.Context) error {
-			st, err := query(c, selector(c), func(s *admin.Store, ctx context.Context) (moncmd.Upgrade, error) {
-				if c.Bool("enable") {
-					if _, err := monop.UpgradeEnable.Call(ctx, s.Command, moncmd.None{}); err != nil {
-						return moncmd.Upgrade{}, err
-					}
-				}
-				return monop.UpgradeStatus.Call(ctx, s.Command, moncmd.None{})
-			})
+			request := (*admin.Store).UpgradeStatus
+			if c.Bool("enable") {
+				request = (*admin.Store).EnableUpgrade
+			}
+			st, err := query(c, selector(c), request)
 			if err != nil {
 				return err
 			}

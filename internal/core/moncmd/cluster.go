@@ -49,6 +49,8 @@ type Upgrade struct {
 	Enabled bool     `json:"enabled"`
 	Daemons []string `json:"daemons_behind"`
 	Clients []string `json:"clients_behind"`
+
+	Format int `json:"monitor_format,omitempty"` // the newest map format of the responding monitor; 0 up to release 0.5
 }
 
 // None is an empty request or response.
