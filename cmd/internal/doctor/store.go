@@ -216,9 +216,7 @@ func (h *Host) checkRedundancy(_ context.Context, r *Result) {
 			h.checkHostNames(s.status, r)
 			h.checkReplicaDisks(s.status, r)
 			checkSpareSpace(s.status, r)
-			if !h.mayPack(s) {
-				s.checkWitnessTier(r)
-			}
+			h.checkWitnessSpace(s, r)
 		}
 	}
 }
@@ -283,12 +281,15 @@ func (s store) hasWitness() bool {
 	return slices.ContainsFunc(s.status.OSDs, func(o mon.OSDStatus) bool { return o.Witness && o.In })
 }
 
-// mayPack reports whether a shipper may move small messages off the OSDs. Only its own host knows for certain.
-func (h *Host) mayPack(s store) bool {
-	neverPacks := func(unit *service) bool {
-		return unit.Table == "ship" && cmp.Or(unit.get("pack-after"), "off") == "off"
+// checkWitnessSpace accepts a shipper that packs small messages in place of a tier rule.
+func (h *Host) checkWitnessSpace(s store, r *Result) {
+	i := slices.IndexFunc(h.services, func(unit *service) bool { return unit.Table == "ship" })
+	switch {
+	case s.status.Shipping == nil, i >= 0 && cmp.Or(h.services[i].get("pack-after"), "off") == "off":
+		s.checkWitnessTier(r)
+	case i < 0 && s.hasWitness() && s.tier.Nearest().Off():
+		r.unknown("the witness can fill up unless the shipper packs small messages; run 'pillarbox doctor' on a host with [ship]")
 	}
-	return s.status.Shipping != nil && !slices.ContainsFunc(h.services, neverPacks)
 }
 
 func (s store) checkWitnessTier(r *Result) {

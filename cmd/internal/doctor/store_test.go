@@ -65,8 +65,13 @@ func TestPackingReplacesTierRule(t *testing.T) {
 	s := store{status: &mon.Status{OSDs: osds, Shipping: &mon.ShippingStatus{}}}
 	for packAfter, want := range map[string]bool{"30d": true, "off": false, "": false} {
 		h := &Host{services: []*service{{Table: "ship", Settings: map[string][]string{"pack-after": {packAfter}}}}}
-		if got := h.mayPack(s); got != want {
-			t.Errorf("with pack-after %q: %v", packAfter, got)
+		var r Result
+		if h.checkWitnessSpace(s, &r); (len(r.Findings) == 0) != want || len(r.Unknown) > 0 {
+			t.Errorf("with pack-after %q: %+v", packAfter, r)
 		}
+	}
+	var r Result
+	if new(Host).checkWitnessSpace(s, &r); len(r.Findings) > 0 || len(r.Unknown) != 1 {
+		t.Errorf("without [ship]: %+v", r)
 	}
 }
