@@ -242,7 +242,7 @@ func (s *Store) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, 
 		s.failed.note(id, off, len(p), err)
 	}
 	if err != nil {
-		return fmt.Errorf("read sealed chunk %v: %w", id, err)
+		return fmt.Errorf("read encrypted chunk %v: %w", id, err)
 	}
 	return nil
 }
