@@ -105,6 +105,9 @@ func (s *Store) ListVersions(ctx context.Context, prefix, from string) (list []p
 		return nil, "", s.failOptional("list the versions in", s.bucket, "s3:ListBucketVersions", err)
 	}
 	for _, v := range page.Versions {
+		if v.VersionId == nil && !aws.ToBool(v.IsLatest) { // a read without an ID would return the current version
+			return nil, "", s.foreignListing()
+		}
 		list = append(list, pool.Version{Object: s.object(v.Key, v.Size, v.LastModified, v.ETag), ID: aws.ToString(v.VersionId), Latest: aws.ToBool(v.IsLatest)})
 	}
 	for _, m := range page.DeleteMarkers {
@@ -116,8 +119,17 @@ func (s *Store) ListVersions(ctx context.Context, prefix, from string) (list []p
 	})
 	if aws.ToBool(page.IsTruncated) {
 		next = aws.ToString(page.NextKeyMarker) + "\x00" + aws.ToString(page.NextVersionIdMarker)
+		if aws.ToString(page.NextKeyMarker) == "" || next == from { // the listing would never end
+			return nil, "", s.foreignListing()
+		}
 	}
 	return list, next, nil
+}
+
+// foreignListing is the error for a listing with other fields than those of S3, as from Google Cloud
+// Storage. It is not Unsupported, because the bucket may have old versions.
+func (s *Store) foreignListing() error {
+	return fmt.Errorf("list the versions in %s: the response lacks the version IDs or page markers of S3; restore old versions with the provider's own tools", s.bucket)
 }
 
 // GetVersion implements pool.VersionStore.
