@@ -2,6 +2,7 @@ package s3pool
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 )
@@ -45,7 +47,20 @@ func withContentMD5(o *s3.Options) {
 
 // requestRejected reports whether a provider may lack a request, as Google Cloud Storage lacks batch deletes.
 func requestRejected(err error) bool {
+	if throttled(err) || hasCode(err, "RequestTimeout") {
+		return false
+	}
 	return slices.Contains([]int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}, statusOf(err))
+}
+
+// throttled ignores the status, because Wasabi sends RequestRateLimitExceeded as a client error.
+func throttled(err error) bool {
+	return hasCode(err, "SlowDown", "RequestLimitExceeded", "RequestRateLimitExceeded")
+}
+
+func hasCode(err error, codes ...string) bool {
+	response, ok := errors.AsType[smithy.APIError](err)
+	return ok && slices.Contains(codes, response.ErrorCode())
 }
 
 // readableClass is the Check for storage_class.

@@ -54,9 +54,11 @@ func (s *Store) ExtendLock(ctx context.Context, name string, lock pool.Lock) err
 		return err
 	}
 	err := put()
-	if status := statusOf(err); status == http.StatusForbidden || status == http.StatusBadRequest {
+	if status := statusOf(err); !throttled(err) && (status == http.StatusForbidden || status == http.StatusBadRequest) {
 		// A provider refuses to shorten a lock, and may refuse to change its mode.
 		switch have, unknown := s.client.GetObjectRetention(ctx, &s3.GetObjectRetentionInput{Bucket: &s.bucket, Key: s.key(name)}); {
+		case throttled(unknown):
+			err = unknown
 		case unknown != nil || have.Retention == nil:
 		case !aws.ToTime(have.Retention.RetainUntilDate).Before(lock.Until()):
 			err = nil

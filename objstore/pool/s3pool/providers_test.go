@@ -44,3 +44,18 @@ func TestForeignVersionListingFails(t *testing.T) {
 		}
 	}
 }
+
+func TestThrottlingIsNotLackOfSupport(t *testing.T) {
+	for _, status := range []int{http.StatusBadRequest, http.StatusForbidden} {
+		s := mockProvider(t, func(*http.Request) (int, string) {
+			return status, "<Error><Code>RequestRateLimitExceeded</Code></Error>"
+		})
+		_, lockErr := s.DefaultLock(t.Context())
+		_, _, listErr := s.ListVersions(t.Context(), "", "")
+		for i, err := range []error{lockErr, listErr, s.ExtendLock(t.Context(), "a", pool.Lock{}), s.Put(t.Context(), "a", nil)} {
+			if _, ok := pool.IsThrottled(err); !ok || errors.Is(err, objstore.Unsupported) {
+				t.Errorf("request %d with status %d: %v", i, status, err)
+			}
+		}
+	}
+}

@@ -134,7 +134,7 @@ func (s *Store) fail(what, name string, err error) error {
 		err = fmt.Errorf("%w: the object is archived; restore it at the provider, and remove any rule that archives objects: %w", objstore.NotPermitted, err)
 	case code == "AccessDenied" && what == "get":
 		err = fmt.Errorf("%w: reads need s3:GetObject, and s3:ListBucket to recognize a missing object: %w", objstore.NotPermitted, err)
-	case code == "SlowDown" || code == "RequestLimitExceeded":
+	case throttled(err):
 		var after time.Duration
 		if errors.As(err, &answer) {
 			after = pool.RetryAfter(answer.HTTPResponse().Header)

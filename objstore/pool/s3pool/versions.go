@@ -83,7 +83,7 @@ func statusOf(err error) int {
 // failOptional is fail for a request that not every provider or policy allows.
 func (s *Store) failOptional(what, name, permission string, err error) error {
 	switch failed := s.fail(what, name, err); {
-	case statusOf(err) == http.StatusForbidden:
+	case statusOf(err) == http.StatusForbidden && !throttled(err):
 		return fmt.Errorf("%w; the credentials need %s", failed, permission)
 	case requestRejected(err) && !errors.Is(failed, objstore.NotPermitted):
 		return fmt.Errorf("%s %s: %w: %w", what, name, objstore.Unsupported, err)
