@@ -36,5 +36,6 @@ func objectLockText(l adminapi.BackupLocks) string {
 	if l.Until.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf("Object Lock: protected until at least %s; extended %s\n", formatTime(l.Until), plural.Count(l.Extended, "lock", "locks"))
+	return fmt.Sprintf("Object Lock: protected %suntil at least %s; extended %s\n",
+		when(l.Weaker, "only in governance mode "), formatTime(l.Until), plural.Count(l.Extended, "lock", "locks"))
 }

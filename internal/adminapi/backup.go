@@ -98,5 +98,6 @@ type BackupVerification struct {
 type BackupLocks struct {
 	Until    time.Time `json:"until,omitzero"` // no lock ends earlier
 	Extended int64     `json:"extended"`
+	Weaker   bool      `json:"weaker_mode,omitempty"` // some locks are in governance mode, although the default is compliance
 	Warning  string    `json:"warning,omitempty"`
 }

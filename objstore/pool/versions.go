@@ -2,6 +2,7 @@ package pool
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -14,9 +15,12 @@ type VersionStore interface {
 	GetVersion(ctx context.Context, name, id string, off int64, p []byte) error
 	// DefaultLock returns the lock that an upload would get now. Its Period is 0 if there is none.
 	DefaultLock(ctx context.Context) (Lock, error)
-	// ExtendLock protects an object's current version at least as long as the lock. NotFound.
+	// ExtendLock protects an object's current version at least as long as the lock. NotFound, ErrWeakerLock.
 	ExtendLock(ctx context.Context, name string, lock Lock) error
 }
+
+// ErrWeakerLock means that an object is locked for long enough, but the provider has refused to raise the lock's mode.
+var ErrWeakerLock = errors.New("the lock remains in governance mode")
 
 // Version is one state of an object.
 type Version struct {

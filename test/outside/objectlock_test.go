@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"pillarbox/internal/adminapi"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/layer"
 	"pillarbox/objstore/pool/poolconf"
@@ -95,6 +96,11 @@ func TestObjectLockIsExtended(t *testing.T) {
 		locks := v.backUp().Locks
 		if locks.Extended < 10 || locks.Until.Before(want) || locks.Until.After(want.Add(time.Hour)) {
 			t.Errorf("%v: %+v", rule, locks)
+		}
+		for _, l := range []adminapi.BackupLocks{locks, v.backUp().Locks} { // the provider refuses to raise the mode
+			if weaker := rule.mode == "COMPLIANCE"; l.Weaker != weaker || strings.Contains(l.Warning, "compliance mode") != weaker {
+				t.Errorf("%v: %+v", rule, l)
+			}
 		}
 		b.protects(v, locks.Until)
 	}

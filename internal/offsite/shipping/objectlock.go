@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,9 @@ import (
 // locksAtOnce is how many locks are extended at a time.
 const locksAtOnce = 32
 
+const weakerWarning = "the provider refused to raise some locks to compliance mode, so a user with s3:BypassGovernanceRetention " +
+	"can still delete the backups; raise them at the provider, or back up to a new location"
+
 // lockPass is the last pass that has extended the locks of a location's objects. Later
 // uploads have the bucket's default lock, which ends later.
 type lockPass struct {
@@ -28,6 +32,7 @@ type lockPass struct {
 	Until  time.Time     `json:"until"`
 	After  string        `json:"after,omitempty"` // an unfinished pass has covered the names up to this one
 	Done   bool          `json:"done"`
+	Weaker bool          `json:"weaker,omitempty"` // see pool.ErrWeakerLock
 }
 
 // current reports whether the pass has used the bucket's settings, and half of its lock remains.
@@ -73,6 +78,9 @@ func (k *lockKeeper) maintain(ctx context.Context, pass *lockPass) (report admin
 		if report.Extended, err = k.finish(ctx, pass); err == nil {
 			report.Until = pass.Until
 		}
+		if report.Weaker = pass.Weaker; pass.Weaker {
+			report.Warning = strings.TrimPrefix(report.Warning+"; "+weakerWarning, "; ")
+		}
 	}
 	if err != nil {
 		// The cause's kind would select a wrong exit code.
@@ -88,6 +96,8 @@ func (k *lockKeeper) finish(ctx context.Context, pass *lockPass) (int64, error) 
 	}
 	progress := rate.Sometimes{Interval: progressInterval}
 	var extended atomic.Int64
+	var weaker atomic.Bool
+	defer func() { pass.Weaker = pass.Weaker || weaker.Load() }()
 	covered, began := pass.After, k.lock.From.Add(time.Second) // the provider's time is truncated
 	for from := ""; !pass.Done; {
 		progress.Do(func() {
@@ -105,6 +115,10 @@ func (k *lockKeeper) finish(ctx context.Context, pass *lockPass) (int64, error) 
 			}
 			g.Go(func() error {
 				err := k.bucket.versions.ExtendLock(ctx, o.Name, k.lock)
+				if errors.Is(err, pool.ErrWeakerLock) {
+					weaker.Store(true)
+					err = nil
+				}
 				if err == nil {
 					extended.Add(1)
 				} else if errors.Is(err, objstore.NotFound) { // pruned meanwhile

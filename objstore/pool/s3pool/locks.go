@@ -61,13 +61,16 @@ func (s *Store) ExtendLock(ctx context.Context, name string, lock pool.Lock) err
 			err = unknown
 		case unknown != nil || have.Retention == nil:
 		case !aws.ToTime(have.Retention.RetainUntilDate).Before(lock.Until()):
-			err = nil
+			want.Mode, err = have.Retention.Mode, nil
 		case have.Retention.Mode != want.Mode && have.Retention.Mode != "":
 			want.Mode = have.Retention.Mode
 			err = put()
 		}
 	}
 	if err == nil {
+		if lock.Mode == string(types.ObjectLockRetentionModeCompliance) && want.Mode == types.ObjectLockRetentionModeGovernance {
+			return fmt.Errorf("%s: %w", name, pool.ErrWeakerLock)
+		}
 		return nil
 	}
 	if status := statusOf(err); status == http.StatusNotFound || status == http.StatusMethodNotAllowed { // the latter is for a delete marker
