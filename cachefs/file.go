@@ -169,7 +169,7 @@ func (f *file) load(ctx context.Context, a *objstore.Attr) (keep bool, err error
 	f.mu.Lock()
 	loaded := f.loaded
 	f.mu.Unlock()
-	if loaded {
+	if loaded && a == nil { // a creation must not fail after it is made
 		return true, f.refresh(ctx)
 	}
 	if a == nil {

@@ -110,3 +110,14 @@ func TestReplayInventsNoAccountAttributes(t *testing.T) {
 		t.Errorf("an account that was not read is described as %+v", a)
 	}
 }
+
+func TestMkdirOfStalledAccountReportsThatItExists(t *testing.T) {
+	m := mountStalling(t)
+	m.ask("forget carol")
+	p := m.stall("account", func() error { return unix.Mkdir(m.at("carol"), 0o755) })
+	time.Sleep(2 * accountLimit)
+	m.ask("release")
+	if err := m.result("mkdir", p); !errors.Is(err, unix.EEXIST) {
+		t.Errorf("got %v, want EEXIST", err)
+	}
+}

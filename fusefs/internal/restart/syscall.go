@@ -32,9 +32,8 @@ type Syscall struct {
 
 var (
 	renames      = append([]int{unix.SYS_RENAMEAT2}, olderRenames...)
-	restartables = append([]int{
-		unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_MKDIRAT, unix.SYS_MKNODAT, unix.SYS_UNLINKAT, unix.SYS_LINKAT, unix.SYS_SYMLINKAT,
-	}, olderRestartables...)
+	creations    = append([]int{unix.SYS_MKDIRAT, unix.SYS_MKNODAT, unix.SYS_LINKAT, unix.SYS_SYMLINKAT}, olderCreations...)
+	restartables = slices.Concat([]int{unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_UNLINKAT}, olderRestartables, creations)
 )
 
 // procIsOurs reports whether /proc uses the same thread IDs as the mount's requests.
@@ -82,9 +81,13 @@ func parseSyscall(line string) Syscall {
 	return Syscall{}
 }
 
-// IsProgram reports whether a thread belongs to a program, and not to the kernel's NFS server.
-// Every path walk of a program restarts after ESTALE.
-func IsProgram(thread uint32) bool {
-	_, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", thread))
-	return procIsOurs() && !errors.Is(err, os.ErrNotExist)
+// RepeatsLookups reports whether a thread's system call restarts if any of its lookups fails with
+// ESTALE. The kernel's NFS server does not, and calls such as mkdir do not for their new name.
+func RepeatsLookups(thread uint32) bool {
+	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", thread)); !procIsOurs() || errors.Is(err, os.ErrNotExist) {
+		return false
+	}
+	first, _, _ := strings.Cut(SyscallOf(thread).Args, " ")
+	number, err := strconv.Atoi(first)
+	return err != nil || !slices.Contains(creations, number)
 }

@@ -2,4 +2,4 @@ package restart
 
 import "golang.org/x/sys/unix"
 
-var olderRenames, olderRestartables = []int{unix.SYS_RENAMEAT}, []int{}
+var olderRenames, olderRestartables, olderCreations = []int{unix.SYS_RENAMEAT}, []int{}, []int{}

@@ -2,4 +2,4 @@
 
 package restart
 
-var olderRenames, olderRestartables []int
+var olderRenames, olderRestartables, olderCreations []int
