@@ -46,6 +46,9 @@ func (v *volumeRecord) knownLosses() uint32 {
 	if now.UnixNano() >= until {
 		return v.losses
 	}
-	v.reportUntil.CompareAndSwap(until, min(until, now.Add(objstore.LeaseTime).UnixNano()))
+	// The report must outlast the crashed session's grace period, during which programs wait for the volume.
+	if time.Unix(0, until).Sub(now) < lossReportTime-objstore.GracePeriod/2 {
+		v.reportUntil.CompareAndSwap(until, min(until, now.Add(objstore.LeaseTime).UnixNano()))
+	}
 	return v.losses - 1
 }

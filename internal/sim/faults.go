@@ -12,7 +12,6 @@ import (
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/sim/simnet"
 	"pillarbox/objstore"
-	"pillarbox/osd/coherence"
 )
 
 // fault is a kind of fault. Its function returns when the fault is healed.
@@ -182,7 +181,7 @@ func (in *injection) isolate() {
 // pauseMount isolates a mount in the middle of its work until its lease has expired.
 func (in *injection) pauseMount() {
 	mount := in.host.proc.Load().name
-	in.length = coherence.GracePeriod + upTo(in.rng, 5*time.Second)
+	in.length = objstore.GracePeriod + upTo(in.rng, 5*time.Second)
 	defer in.net.Inject(simnet.Fault{To: mount, Block: true})()
 	time.Sleep(upTo(in.rng, 0, 100*time.Millisecond)) // some requests still arrive, and lose their responses
 	in.disturb(simnet.Fault{From: mount, Block: true}, simnet.Fault{To: mount, Block: true})

@@ -3,7 +3,6 @@ package coherence
 import (
 	"context"
 	"slices"
-	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
@@ -22,11 +21,7 @@ import (
 // A new leader grants no grace period. It does not know the session's locks, so the whole group
 // would have to wait.
 
-// GracePeriod counts from a client's last heartbeat. It covers a stall of 8 seconds, one
-// heartbeat interval and the time to reconnect.
-const GracePeriod = 11500 * time.Millisecond
-
-const graceTicks = int64(GracePeriod / Tick)
+const graceTicks = int64(objstore.GracePeriod / Tick)
 
 // isPresent reports whether a session is connected or within its grace period.
 func (t *Sessions) isPresent(session uint64) bool {

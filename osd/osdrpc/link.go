@@ -28,7 +28,7 @@ type link struct {
 	counted segmentCounts // of raw
 }
 
-// Delays between attempts to connect. After a stall, a client must reconnect within coherence.GracePeriod.
+// Delays between attempts to connect. After a stall, a client must reconnect within objstore.GracePeriod.
 const (
 	firstDelay = 100 * time.Millisecond
 	maxDelay   = time.Second
