@@ -40,8 +40,12 @@ type leaseBound struct {
 }
 
 // newLeaseBound returns the bound of a member that may have forgotten a leader.
-func newLeaseBound() leaseBound {
-	return leaseBound{end: time.Now().Add(unknownBound), acked: map[uint64]time.Duration{}}
+func newLeaseBound(m *objstore.Map) leaseBound {
+	bound := unknownBound
+	if m.Allows(objstore.FeatureLosses) { // no OSD is older than 0.5
+		bound = coherence.ShortLease
+	}
+	return leaseBound{end: time.Now().Add(bound), acked: map[uint64]time.Duration{}}
 }
 
 // extend records that leases may last for another d.

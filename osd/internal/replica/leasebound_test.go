@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"pillarbox/objstore"
 	"pillarbox/osd/coherence"
 )
 
@@ -38,6 +39,16 @@ func TestVoteCarriesTheLeaseBound(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestNewMemberAssumesOlderLeaderOnlyIfPossible(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for format, want := range map[int]time.Duration{objstore.HistoryFormat: unknownBound, objstore.LossesFormat: coherence.ShortLease} {
+			if got := time.Until(newLeaseBound(&objstore.Map{DaemonFormat: format}).end); got != want {
+				t.Errorf("format %d: the leases end in %v, want %v", format, got, want)
+			}
+		}
+	})
 }
 
 func TestConfirmationNeedsAMajority(t *testing.T) {
