@@ -11,7 +11,7 @@ const LeaseTime = 10 * time.Second
 
 // GracePeriod is how long a silent client with a short lease keeps its locks and delegations, from
 // its last heartbeat. It covers a stall of 8 seconds, one heartbeat interval and the time to reconnect.
-const GracePeriod = 11500 * time.Millisecond
+const GracePeriod = 11 * time.Second
 
 // Lease says under which stream of pushes a request is made. An OSD tells those
 // whose requests it answered in a volume of every change that another session
