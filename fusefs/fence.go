@@ -151,6 +151,23 @@ func (r *raw) fenceStatus(op string, in *fuse.InHeader, err error) fuse.Status {
 	return r.status(op, in.NodeId, err)
 }
 
+// readFenced handles a read that a fence has refused. Dovecot maps its indexes, and would die of
+// SIGBUS before it has acknowledged the recipients that it has served. Once it is barred it can damage
+// no index, so it receives the file's current contents. Other programs receive the refusal.
+func (r *raw) readFenced(in *fuse.ReadIn, buf []byte, refusal error) (int, error) {
+	ino := objstore.Ino(in.NodeId)
+	r.kick(&in.InHeader)
+	if barred := r.kicked.Check(in.Pid, ino.Volume()) != nil; !barred {
+		return 0, refusal
+	}
+	h, err := r.fs.Open(r.ctx, ino)
+	if err != nil {
+		return 0, refusal // Dovecot must not take the file for deleted
+	}
+	defer h.Release()
+	return h.Read(r.ctx, buf, in.Offset)
+}
+
 // hasLostLock reports whether a process has a fenced handle in a volume, or has lost the lock of a UID list there.
 func (r *raw) hasLostLock(thread uint32, v objstore.VolumeID) bool {
 	return r.fences.check(thread, v, anyFile) != nil || r.dotlocks.HasLost(thread, v, maildir.UIDListLock)

@@ -102,6 +102,9 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 	}
 	h.file.size.noteRead(in)
 	n, err := h.Read(r.ctx, buf, in.Offset)
+	if errors.Is(err, objstore.Fenced) {
+		n, err = r.readFenced(in, buf, err)
+	}
 	if err != nil {
 		return nil, r.status("read", in.NodeId, err)
 	}

@@ -51,12 +51,13 @@ func TestKickedAgentChangesNothing(t *testing.T) {
 
 // lockingAgent writes a message under a lock, as mdbox does. It then runs the code from its input.
 const lockingAgent = `
-import fcntl, os, sys
+import fcntl, mmap, os, sys
 os.write(os.open("/proc/self/comm", os.O_WRONLY), b"dovecot-lda")
-mail = os.open("m.1", os.O_WRONLY | os.O_CREAT)
+mail = os.open("m.1", os.O_RDWR | os.O_CREAT)
 fcntl.flock(mail, fcntl.LOCK_EX)
 os.write(mail, b"message")
 os.fsync(mail)
+mapping = mmap.mmap(mail, 0, prot=mmap.PROT_READ)
 print("locked", flush=True)
 exec(sys.stdin.read())
 `
@@ -98,6 +99,18 @@ os.fsync(index)
 `)
 	if index, err := os.ReadFile(home + "dovecot.map.index.log"); result == nil || err != nil || len(index) > 0 {
 		t.Errorf("the agent has ended with %v; the index: %q, %v", result, index, err)
+	}
+}
+
+// After a SIGBUS, Exim would bounce the message, and LMTP would fail the recipients that it has served.
+func TestAgentSurvivesReadingFencedMapping(t *testing.T) {
+	home, result := afterLostLock(t, `
+assert mapping[:] == b"message"
+try: os.open("dovecot.index.tmp", os.O_WRONLY | os.O_CREAT)
+except BlockingIOError: pass
+`)
+	if _, err := os.Stat(home + "dovecot.index.tmp"); result != nil || !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the agent has ended with %v; looking up the file that it may not create: %v", result, err)
 	}
 }
 
