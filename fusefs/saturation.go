@@ -30,7 +30,8 @@ func (s *saturation) used(began, ended time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	idle, held := min(max(began.Sub(s.freed), 0), saturatedAfter), ended.Sub(began)
-	s.busy = min(max(s.busy-idleWeight*idle, 0)+held, saturatedAfter)
+	// One long use, as during a pause of the mount, does not show that other calls are queued.
+	s.busy = min(max(s.busy-idleWeight*idle, 0)+min(held, stallLimit), saturatedAfter)
 	s.freed = ended
 	if s.busy == saturatedAfter {
 		s.until = ended.Add(saturatedFor)

@@ -20,6 +20,7 @@ func TestSaturation(t *testing.T) {
 	}{
 		{"one distant user", 1000, 100 * ms, 200 * ms, stallLimit, stallLimit},
 		{"a busy local network", 10000, 3 * ms, ms, stallLimit, stallLimit},
+		{"one call across a pause", 1, 6 * time.Second, 0, stallLimit, stallLimit},
 		{"a short burst", 5, 100 * ms, 0, stallLimit, stallLimit},
 		{"a queue of distant users", 7, 100 * ms, ms, saturatedLimit, stallLimit},
 		{"a queue of stalled calls", 3, stallLimit, ms, saturatedLimit, saturatedLimit},
