@@ -130,6 +130,7 @@ func (r *stallRound) raceWithFolder(random *rand.Rand, n int) {
 	if from := r.path(h, foldersUser, name); random.IntN(2) == 0 {
 		above, expected = callRequest{Verb: callRename, Path: from, To: from + ":renamed"}, unix.ENOENT
 	}
+	restarts := r.stalled.stats(r.t).Restarts
 	var delivery *madeCall
 	var agent sync.WaitGroup
 	agent.Go(func() {
@@ -138,7 +139,7 @@ func (r *stallRound) raceWithFolder(random *rand.Rand, n int) {
 	time.Sleep(time.Duration(random.Int64N(int64(r.plan.roundTrip))))
 	change := r.call("panel", h, above)
 	agent.Wait()
-	delivery.raced = change.result.Began.Before(delivery.result.Ended)
+	delivery.raced = change.result.Began.Before(delivery.result.Ended) && r.stalled.stats(r.t).Restarts > restarts
 	r.wantEffects(setup[len(setup)-1], delivery)
 	if above.Verb == callRename {
 		r.wantEffects(setup[1], change)

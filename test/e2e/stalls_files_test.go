@@ -18,7 +18,7 @@ type madeCall struct {
 	callRequest
 	result callResult
 	host   *stallHost
-	raced  bool // with a rename or chmod above it
+	raced  bool // with a rename or chmod above it, while its mount restarted a call
 }
 
 func (c *madeCall) succeeded() bool { return c.result.Errno == 0 }
@@ -126,7 +126,7 @@ func (r *stallRound) effectOf(c *madeCall, n int) nameChange {
 		change.removes = trackedName(c.Path)
 	}
 	if change.failed {
-		change.uncertain = c.result.Opened || c.raced && c.took() >= stalledCall
+		change.uncertain = c.result.Opened || c.raced
 	} else {
 		change.uncertain = !durable && r.mayLose(c.host)
 	}

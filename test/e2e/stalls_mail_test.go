@@ -33,7 +33,7 @@ func (r *stallRound) prepareMail() (stock []letter) {
 		r.ledger.expect(leavingUser, m, oneCopy)
 		stock = append(stock, m)
 	}
-	must(r.t, 0, "sync", r.stalled.home(leavingUser))
+	commitAccount(r.t, r.stalled.home(leavingUser))
 	for _, m := range stock { // with a warm cache, the tools can continue during the stall
 		_, err := os.ReadFile(r.letterPath(leavingUser, m))
 		ok(r.t, "reading a message", err)
@@ -209,7 +209,7 @@ func (r *stallRound) checkMail() {
 				return err
 			}
 			r.compareInbox(user, inbox)
-			if c.Mailbox().NumMessages == 0 {
+			if len(inbox.letters) == 0 {
 				return nil
 			}
 			return errors.Join(storeFlags(c, all(), imap.StoreFlagsAdd, imap.FlagDeleted), c.Expunge().Close())

@@ -1,11 +1,14 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/adminapi"
 	"pillarbox/test/harness"
@@ -85,5 +88,12 @@ func makeMaildir(t *testing.T, dir string) {
 	for _, sub := range []string{"", "/tmp", "/new", "/cur"} {
 		mkdir(t, dir+sub, vmailID, 0o700)
 	}
-	must(t, 0, "sync", dir)
+	commitAccount(t, dir)
+}
+
+// commitAccount syncs a new file, because the sync of a directory would report the previous round's losses.
+func commitAccount(t *testing.T, dir string) {
+	f, err := os.OpenFile(dir, unix.O_TMPFILE|os.O_WRONLY, 0o600)
+	ok(t, "creating an unnamed file", err)
+	ok(t, "committing the account", errors.Join(f.Sync(), f.Close()))
 }
