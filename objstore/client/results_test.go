@@ -56,6 +56,7 @@ func TestResultMatchesEffectAfterLeaseExpires(t *testing.T) {
 	} {
 		bubble(t, func(t *testing.T) {
 			cluster := newCluster(t, 1, replicated(1, 1))
+			cluster.giveUp = true
 			osd := &cutOffOSD{watched: &watched{fakeOSD: cluster.osds[0]}, arrives: c.arrives}
 			cl, err := client.New(t.Context(), cluster.m, 42, osd, client.Options{})
 			want(t, err, nil)
@@ -71,6 +72,15 @@ func TestResultMatchesEffectAfterLeaseExpires(t *testing.T) {
 			if n := osd.attempts.Load(); n != 1 {
 				t.Errorf("the change was sent %d times, although its lease had expired", n)
 			}
+
+			// A rename between accounts can carry the pin of its destination, whose lease has another history.
+			other := objstore.VolumeID(1)
+			for cluster.m.Group(other) == cluster.m.Group(objstore.RootVolume) {
+				other++
+			}
+			move := objstore.Rename{OldParent: root, OldName: "message", NewParent: objstore.VolumeRoot(other), NewName: "message"}
+			_, err = cl.Apply(cl.Pin(t.Context(), other), move, objstore.Committed)
+			want(t, err, objstore.CrossVolume)
 		})
 	}
 }

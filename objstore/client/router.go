@@ -137,7 +137,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if err := c.awaitReclaim(ctx); err != nil {
 		return objstore.Result{}, err
 	}
-	pin, _ := ctx.Value(pinKey{}).(lease.Pin)
+	pin, _ := ctx.Value(pinKey{vol}).(lease.Pin)
 	if writebehind.Local(ch, p) && c.cache.StartAcquire(vol) {
 		pin = pin.Or(c.leases.Generation(vol)) // the lease may expire meanwhile
 		if err := c.acquire(ctx, vol); err != nil {

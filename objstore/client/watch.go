@@ -105,7 +105,8 @@ func (c *Client) Loan(v objstore.VolumeID) uint64 {
 }
 
 // pinKey carries a lease.Pin through the Store interface, from Pin to apply.
-type pinKey struct{}
+// Generations of different volumes are unrelated, so each has its own key.
+type pinKey struct{ vol objstore.VolumeID }
 
 // Pin makes changes of a volume with the returned context ones that belong to
 // the lease of now: should it end before they are made, they fail with Fenced.
@@ -114,5 +115,5 @@ func (c *Client) Pin(ctx context.Context, v objstore.VolumeID) context.Context {
 	if e.only != nil {
 		return ctx
 	}
-	return context.WithValue(ctx, pinKey{}, lease.PinTo(c.leases.Generation(v)))
+	return context.WithValue(ctx, pinKey{v}, lease.PinTo(c.leases.Generation(v)))
 }
