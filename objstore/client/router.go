@@ -190,5 +190,9 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		}
 	}
 	c.cache.EndChange(q, c.leases.Stream(req.Group()), ch, r, err)
-	return req.Finish(r, err), err
+	r = req.Finish(r, err)
+	if err := req.AwaitPublished(ctx); err != nil {
+		return objstore.Result{}, err
+	}
+	return r, err
 }

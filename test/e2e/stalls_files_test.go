@@ -121,7 +121,7 @@ func (r *stallRound) effectOf(c *madeCall, n int) nameChange {
 		change.adds, durable = trackedName(c.To), n == 1
 	case callRename:
 		delivery := n == 1 && filepath.Dir(c.Path) != filepath.Dir(c.To)
-		change.removes, change.adds, durable = trackedName(c.Path), trackedName(c.To), delivery && !r.stallsOSD()
+		change.removes, change.adds, durable = trackedName(c.Path), trackedName(c.To), delivery
 	case callUnlink:
 		change.removes = trackedName(c.Path)
 	}

@@ -14,7 +14,7 @@ import (
 // metadata. If handled is false, nothing has happened, and the caller continues with Begin.
 // That includes a change whose pinned lease has expired.
 //
-// A Committed change returns after its commit. A change that publishes a new file or affects a
+// A change that is Committed or publishes a new file returns after its commit. One that affects a
 // directory inode returns when the leader has received it. Others return at once.
 func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.Promise, pin lease.Pin) (_ objstore.Result, handled bool, _ error) {
 	session, id := q.cfg.Session, ch.Volume()
@@ -46,13 +46,10 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 	c.inodes, v.delegation.nextID = f.Inodes, f.Next
 	q.enqueue(g, c, unsent)
 	var w *waiter
-	if publishes := v.newFiles.track(ch, f.Attr.Ino); level == objstore.Committed {
-		w = g.addWaiter(id, c.pos, committed)
-	} else if publishes || f.Attr.IsDir() {
-		w = g.addWaiter(id, c.pos, ordered)
-	}
-	if w != nil {
-		w.author, w.names = true, objstore.DirsOf(ch)[0] != 0
+	if publishes := v.newFiles.track(ch, f.Attr.Ino); publishes || level == objstore.Committed {
+		w = g.addAuthor(c, committed)
+	} else if f.Attr.IsDir() {
+		w = g.addAuthor(c, ordered)
 	}
 	wake := len(g.unsent) == 1 || g.batchReady()
 	q.mu.Unlock()

@@ -79,15 +79,17 @@ func (q *Queue) Discard(pg uint32, in func(objstore.VolumeID) bool) {
 	defer q.mu.Unlock()
 	g := q.group(pg)
 	dropped := g.take(func(c *change) bool { return in(c.op.Volume()) })
+	perVolume := map[objstore.VolumeID]int{}
 	for _, c := range dropped {
+		perVolume[c.op.Volume()]++
 		q.countLoss(c)
 		q.move(g, c, lost)
 	}
 	g.release(fmt.Errorf("the lease expired before the change was committed: %w", objstore.Fenced), func(w *waiter) bool { return in(w.vol) })
 	g.retargetWaiters()
-	if n := len(dropped); n > 0 {
+	for vol, n := range perVolume {
 		rare.Hit(rare.ChangesDiscarded)
-		q.cfg.Log.Error("uncommitted changes were lost", "pg", pg, "changes", n)
+		q.cfg.Log.Error("uncommitted changes were lost", "pg", pg, "volume", vol, "changes", n)
 	}
 }
 

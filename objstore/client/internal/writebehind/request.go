@@ -11,13 +11,15 @@ import (
 )
 
 // Request is a change that the leader executes. After Begin, one goroutine calls Prepare before
-// each attempt, Record after a successful one, and Finish exactly once.
+// each attempt, Record after a successful one, and Finish exactly once. It then calls AwaitPublished.
 type Request struct {
 	q     *Queue
 	op    objstore.Change // nil after BeginAcquire
 	vol   *volumeState    // nil for an independent change
 	level objstore.Promise
 	seq   uint64
+
+	publishing *waiter // see AwaitPublished; usually nil
 
 	// Of the last attempt.
 	group *group
@@ -114,7 +116,19 @@ func (r *Request) Record(res objstore.Result) error {
 	c.index = cmp.Or(res.Index, unknownIndex) // the response to a retry has no index
 	c.timestamp = cmp.Or(max(res.Attr.Ctime, res.Dirs[0].Mtime, res.Dirs[1].Mtime), c.queuedAt.UnixNano())
 	q.enqueue(g, c, ordered)
+	if r.vol.newFiles.track(r.op, c.ino) {
+		r.publishing = g.addAuthor(c, committed)
+	}
 	return nil
+}
+
+// AwaitPublished waits for the commit of an Ordered change that has published a new file. The leader's
+// acknowledgement is not enough, because a stall of this host can cut off the leader too.
+func (r *Request) AwaitPublished(ctx context.Context) error {
+	if r.publishing == nil {
+		return nil
+	}
+	return r.q.wait(ctx, r.group, r.publishing)
 }
 
 // RequireCommit raises the level to Committed, as after the response Shared.
@@ -174,7 +188,7 @@ func (r *Request) updateVolume(res objstore.Result, err error) {
 		q.delegations++
 		d.number = q.delegations
 	}
-	if err == nil {
+	if err == nil && r.level == objstore.Committed { // otherwise Record has tracked it
 		v.newFiles.track(r.op, res.Attr.Ino)
 	}
 }

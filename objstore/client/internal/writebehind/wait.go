@@ -27,6 +27,13 @@ func (g *group) addWaiter(vol objstore.VolumeID, pos uint64, until changeState) 
 	return w
 }
 
+// addAuthor adds the waiter of the caller that has made a change.
+func (g *group) addAuthor(c *change, until changeState) *waiter {
+	w := g.addWaiter(c.op.Volume(), c.pos, until)
+	w.author, w.names = true, objstore.DirsOf(c.op)[0] != 0
+	return w
+}
+
 // release ends the waits that match, with a result.
 func (g *group) release(err error, match func(*waiter) bool) {
 	g.waiters = slices.DeleteFunc(g.waiters, func(w *waiter) bool {
