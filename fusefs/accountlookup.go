@@ -28,7 +28,10 @@ func (r restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out 
 	defer cancel()
 	thread := in.Pid
 	defer time.AfterFunc(limit, func() {
-		if restart.RepeatsLookups(thread) && (stalled || r.isAccount(ctx, at) && r.isLocked(at.Dir)) {
+		if !restart.RepeatsLookups(thread) {
+			return
+		}
+		if stalled || r.isAccount(ctx, at) && r.isLocked(at.Dir) {
 			cancel()
 		}
 	}).Stop()

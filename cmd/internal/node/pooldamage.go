@@ -45,7 +45,8 @@ func (s *Store) keepPoolDamage(d *datadir.Dir) {
 		err := savePoolDamage(name, slices.DeleteFunc(reads, func(r seal.FailedRead) bool {
 			_, _, pack := r.Chunk.Pack()
 			// A cluster's mount cannot tell when a pack has been deleted, so its entry would never clear.
-			return m.OutsideOf(r.Chunk) == nil || pack && s.Local == nil && !r.Overflow
+			neverClears := pack && s.Local == nil && !r.Overflow
+			return m.OutsideOf(r.Chunk) == nil || neverClears
 		}))
 		if err != nil {
 			log.Warn("cannot save the list of damaged bodies in external pools; retrying", "file", name, "err", err)
