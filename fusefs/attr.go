@@ -209,6 +209,9 @@ func (r *raw) setAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if g, ok := in.GetGID(); ok {
 		c.Set, c.Gid = c.Set|objstore.SetGid, g
 	}
+	if c.Set&(objstore.SetMode|objstore.SetUid|objstore.SetGid) != 0 {
+		defer r.access.advance(c.Ino)
+	}
 	if n, ok := in.GetSize(); ok {
 		c.Set, c.Size = c.Set|objstore.SetSize, n
 	}

@@ -16,6 +16,7 @@ type kernel struct {
 	shown  *shown
 	kept   *kept
 	dirs   *keptDirs
+	access *accessClock
 
 	resized func(objstore.Ino, uint64)
 	moved   func(objstore.Event) time.Time
@@ -31,6 +32,9 @@ func (k kernel) Drop(ino objstore.Ino) { k.server.InodeNotify(uint64(ino), 0, 0)
 
 // Stale implements cachefs.Kernel.
 func (k kernel) Stale(e objstore.Event) (until time.Time) {
+	if e.Kind == objstore.Touched && e.Type == objstore.ModeDir {
+		k.access.advance(e.Ino)
+	}
 	changed := []objstore.Ino{e.Dir, e.NewDir}
 	if e.Type != objstore.ModeRegular {
 		changed = append(changed, e.Ino)

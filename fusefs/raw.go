@@ -31,6 +31,7 @@ type raw struct {
 	handles            handles
 	writers            writers
 	dirs               dirClock
+	access             accessClock
 	shown              shown // names of directories
 	arriving           shown // new names of directories that other hosts have just moved
 	kept               kept  // of volumes that are lent to this host

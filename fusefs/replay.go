@@ -28,6 +28,7 @@ type replay struct {
 	mu          sync.Mutex // before the locks of handles and kernelSize
 	event       objstore.Event
 	attrs       map[objstore.Ino]objstore.Attr
+	readAt      map[objstore.Ino]uint64 // the accessClock before attrs were read
 	deleted     map[objstore.Ino]bool
 	path        []pathEntry    // reconnects directories whose names the kernel has evicted
 	needAttrs   []objstore.Ino // missing from attrs
@@ -44,10 +45,11 @@ type pathEntry struct {
 
 // replayEvent raises an event for inotify. An error means that a watch may have missed it.
 func (r *raw) replayEvent(ctx context.Context, original objstore.Event, forced bool) error {
-	rp := &replay{attrs: map[objstore.Ino]objstore.Attr{}, deleted: map[objstore.Ino]bool{}}
+	rp := &replay{attrs: map[objstore.Ino]objstore.Attr{}, readAt: map[objstore.Ino]uint64{}, deleted: map[objstore.Ino]bool{}}
 	movesDir := r.movesCachedDir(original)
 	usable := func(ino objstore.Ino) bool {
-		return !rp.isDeleted(ino) && (movesDir && ino == original.NewDir || r.kernelCaches(ino))
+		isNewParent := movesDir && ino == original.NewDir
+		return !rp.isDeleted(ino) && (isNewParent || r.kernelCaches(ino))
 	}
 	evicted := 0
 	for range maxReplayAttempts {
@@ -167,9 +169,10 @@ func (r *raw) readForReplay(ctx context.Context, rp *replay, attrs, path []objst
 }
 
 func (r *raw) readAttr(ctx context.Context, rp *replay, ino objstore.Ino) error {
+	at := r.access.now(ino)
 	a, err := r.fs.GetAttr(replayContext(ctx, ino), ino)
 	if err == nil {
-		rp.update(func() { rp.attrs[ino] = a })
+		rp.update(func() { rp.attrs[ino], rp.readAt[ino] = a, at })
 	}
 	return err
 }
@@ -177,6 +180,7 @@ func (r *raw) readAttr(ctx context.Context, rp *replay, ino objstore.Ino) error 
 // readPathEntry finds a directory's parent and its name there.
 func (r *raw) readPathEntry(ctx context.Context, rp *replay, dir objstore.Ino) error {
 	const pageSize = 1000
+	at := r.access.now(dir)
 	a, err := r.fs.GetAttr(replayContext(ctx, dir), dir)
 	if err != nil {
 		return err
@@ -191,7 +195,10 @@ func (r *raw) readPathEntry(ctx context.Context, rp *replay, dir objstore.Ino) e
 		}
 		for _, e := range page {
 			if after = e.Cookie; e.Ino == dir {
-				rp.update(func() { rp.attrs[dir], rp.path = a, append(rp.path, pathEntry{dirName{a.Parent, e.Name}, dir}) })
+				rp.update(func() {
+					rp.attrs[dir], rp.readAt[dir] = a, at
+					rp.path = append(rp.path, pathEntry{dirName{a.Parent, e.Name}, dir})
+				})
 				return nil
 			}
 		}

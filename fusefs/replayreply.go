@@ -19,6 +19,11 @@ const statusStale = fuse.Status(unix.ESTALE)
 func (r *raw) lookupAgain(rp *replay, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
+	defer func() {
+		if ino := objstore.Ino(out.NodeId); rp.outdated(&r.access, ino) {
+			r.keepKernelAttrs(ino) // ESTALE would drop the name
+		}
+	}()
 	ev, wanted := &rp.event, dirName{objstore.Ino(in.NodeId), name}
 	source, target := wanted == dirName{ev.Dir, ev.Name}, wanted == dirName{ev.NewDir, ev.NewName}
 	switch {
@@ -101,7 +106,7 @@ func (r *raw) getAttrAgain(in *fuse.GetAttrIn, out *fuse.AttrOut) (_ fuse.Status
 		r.keepKernelAttrs(ino)
 	case ino == unreadAccount(&rp.event).Ino && rp.event.Ino.IsVolumeRoot():
 		a = unreadAccount(&rp.event)
-	case !known:
+	case !known || rp.outdated(&r.access, ino):
 		rp.need(&rp.needAttrs, ino)
 		return statusStale, true
 	}
@@ -115,6 +120,10 @@ func (r *raw) setAttrAgain(rp *replay, in *fuse.SetAttrIn, out *fuse.AttrOut) fu
 	ino := objstore.Ino(in.NodeId)
 	rp.mu.Lock()
 	a, known := rp.attrs[ino]
+	if rp.outdated(&r.access, ino) {
+		known = false
+		rp.need(&rp.needAttrs, ino)
+	}
 	rp.mu.Unlock()
 	if r.handles.size(ino) != nil {
 		var err error
