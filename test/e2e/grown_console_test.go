@@ -65,7 +65,7 @@ func runSiteByHand(t *testing.T) {
 		*parts[name] = true
 	}
 	if lastRelease {
-		o.release = harness.LastRelease
+		o.release = harness.NewestRelease()
 	}
 	c := siteConsole{startGrownSite(ctx, t, o), quit}
 	socket := filepath.Join(t.TempDir(), "console") // only root can enter it

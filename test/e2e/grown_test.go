@@ -47,7 +47,7 @@ func TestGrownSite(t *testing.T) {
 	}
 }
 
-func TestUpgradeGrownSite(t *testing.T) { upgradeGrownSite(t, harness.LastRelease) }
+func TestUpgradeGrownSite(t *testing.T) { upgradeGrownSite(t, harness.NewestRelease()) }
 
 func TestUpgradeGrownSiteFormats(t *testing.T) { upgradeGrownSite(t, harness.OlderFormatRelease) }
 

@@ -31,7 +31,7 @@ var (
 func TestBenchOverload(t *testing.T) {
 	sites := []*grownSite{
 		startGrownSite(t.Context(), t, grownOptions{directLinks: true}),
-		startGrownSite(t.Context(), t, grownOptions{directLinks: true, release: harness.LastRelease}),
+		startGrownSite(t.Context(), t, grownOptions{directLinks: true, release: harness.NewestRelease()}),
 	}
 	var before []failovers
 	for _, g := range sites {
