@@ -14,7 +14,7 @@ func (h *Handle) FlushDurably(ctx context.Context) error {
 	if h.synced.Load() == h.changes.Load() || h.f.isOrphan() {
 		return h.Flush(ctx)
 	}
-	if !h.createdData && h.f.fs.mutable.has(h.f.ino) {
+	if !h.filled.Load() && h.f.fs.mutable.has(h.f.ino) {
 		return h.Flush(ctx)
 	}
 	return h.Fsync(ctx)

@@ -27,13 +27,14 @@ func (s *commitCounter) Sync(ctx context.Context, v objstore.VolumeID) error {
 
 func TestCloseCommitsUnsyncedFiles(t *testing.T) {
 	for _, c := range []struct {
-		what, name            string
-		existing, write, sync bool
-		commits               int
+		what, name                     string
+		existing, emptied, write, sync bool
+		commits                        int
 	}{
 		{what: "a copy", name: "1.mx", write: true, commits: 1},
 		{what: "an empty file", name: "maildirfolder", commits: 1},
 		{what: "a copy of a UID list", name: "dovecot-uidlist", write: true, commits: 1},
+		{what: "a copy over a Sieve script", name: "main.sieve", existing: true, emptied: true, write: true, commits: 1},
 		{what: "an append", name: "mbox", existing: true, write: true, commits: 1},
 		{what: "a delivery", name: "1.mx", write: true, sync: true},
 		{what: "a reader", name: "1.mx", existing: true},
@@ -43,6 +44,9 @@ func TestCloseCommitsUnsyncedFiles(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			b := newFS(t, Options{})
 			ino, h := b.create(c.name)
+			if c.existing && !c.emptied {
+				b.write(h, []byte("old"), 0)
+			}
 			if c.existing {
 				h.Release()
 				h = b.open(ino)

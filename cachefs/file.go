@@ -71,12 +71,12 @@ type Handle struct {
 	born uint64 // f.fences when it was opened
 	told uint64 // of f.losses; under f.mu
 
-	lost  atomic.Uint64 // of the volume, as last told; see Leaser.Lost
-	wrote atomic.Bool
+	lost atomic.Uint64 // of the volume, as last told; see Leaser.Lost
 
-	createdData bool          // it has created the file, which is not a lock file
-	changes     atomic.Uint64 // counts that creation and its writes
-	synced      atomic.Uint64 // of changes, at the last Fsync
+	lockFile bool          // it has created the file under the name of a lock
+	filled   atomic.Bool   // it has created any other file, or written to an empty one
+	changes  atomic.Uint64 // counts that creation and its writes
+	synced   atomic.Uint64 // of changes, at the last Fsync
 
 	stream *stream
 }
@@ -135,7 +135,7 @@ func (h *Handle) Flush(ctx context.Context) error {
 		return err
 	}
 	if !h.f.isDirty() || h.f.isOrphan() {
-		return errors.Join(h.f.takeErr(), h.gone(h.wrote.Load()))
+		return errors.Join(h.f.takeErr(), h.gone(h.changes.Load() > 0))
 	}
 	return errors.Join(h.f.flush(ctx, h.f.fs.promise()), h.fenced(), h.gone(true)) // it may be on asking that the lease turns out to be over
 }
@@ -340,7 +340,9 @@ func (h *Handle) accept(ctx context.Context, p []byte, off uint64, o WriteOption
 			return 0, 0, false, fmt.Errorf("append to inode %v at %d: %w", f.ino, off, objstore.TooBig)
 		}
 	}
-	h.wrote.Store(true)
+	if f.size == 0 && !h.lockFile {
+		h.filled.Store(true)
+	}
 	h.changes.Add(1)
 	f.oldPages = false
 	// A chunk that is stored and never named keeps its room until the session ends: it has

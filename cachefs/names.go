@@ -106,7 +106,7 @@ func (fs *FS) withCurrentAttrs(ctx context.Context, read func() ([]objstore.DirE
 // Make creates anything that is not opened with it: a directory, symlink,
 // device, socket, FIFO or file.
 func (fs *FS) Make(ctx context.Context, c objstore.Create) (objstore.Attr, error) {
-	r, err := fs.store.Apply(ctx, c, fs.promise())
+	r, err := fs.store.Apply(ctx, c, fs.makeLevel())
 	return r.Attr, err
 }
 
@@ -137,7 +137,8 @@ func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Ha
 		return objstore.Attr{}, nil, err
 	}
 	h.lost.Store(losses)
-	if h.createdData = !maildir.IsLockName(c.Name); h.createdData {
+	if h.lockFile = maildir.IsLockName(c.Name); !h.lockFile {
+		h.filled.Store(true)
 		h.changes.Add(1)
 	}
 	h.f.isNew.Store(!quota.Exempt(c))
@@ -164,7 +165,7 @@ func (fs *FS) Link(ctx context.Context, c objstore.Link) (objstore.Attr, error) 
 			return objstore.Attr{}, err
 		}
 	}
-	p, err := fs.linkPromise(ctx, c.Ino)
+	p, err := fs.linkLevel(ctx, c)
 	if err != nil {
 		return objstore.Attr{}, err
 	}
@@ -237,7 +238,11 @@ func (fs *FS) Rename(ctx context.Context, c objstore.Rename) error {
 	if err := fs.order(ctx, c); err != nil {
 		return err
 	}
-	r, err := fs.store.Apply(ctx, c, fs.promise())
+	level, err := fs.renameLevel(ctx, c)
+	if err != nil {
+		return err
+	}
+	r, err := fs.store.Apply(ctx, c, level)
 	if err == nil && !r.Attr.IsDir() {
 		fs.named.set(r.Attr.Ino, true)
 		fs.mutable.note(c.NewName, r.Attr.Ino)

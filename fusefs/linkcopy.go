@@ -1,7 +1,6 @@
 package fusefs
 
 import (
-	"errors"
 	"regexp"
 
 	"pillarbox/cachefs"
@@ -53,21 +52,5 @@ func (r *raw) namesMaildirMessage(dir objstore.Ino, name string) (bool, error) {
 
 // nameAmong returns the name of a directory within an account if it is one of these, or else "".
 func (r *raw) nameAmong(dir objstore.Ino, names ...string) (string, error) {
-	if dir.IsVolumeRoot() {
-		return "", nil
-	}
-	attr, err := r.fs.GetAttr(r.ctx, dir)
-	if err != nil {
-		return "", err
-	}
-	for _, name := range names {
-		found, err := r.fs.Lookup(r.ctx, attr.Parent, name)
-		if err != nil && !errors.Is(err, objstore.NotFound) {
-			return "", err
-		}
-		if err == nil && found.Ino == dir {
-			return name, nil
-		}
-	}
-	return "", nil
+	return r.fs.NameAmong(r.ctx, dir, names...)
 }

@@ -35,9 +35,8 @@ var safeDefault = map[string]string{
 // filteredBy lists the switches that see only the kinds that another switch names.
 // They must name all of those.
 var filteredBy = map[string]string{
-	"objstore/client/internal/writebehind.clone":          "objstore/client/internal/writebehind.replayable",
-	"objstore/client/internal/metacache.Cache.Execute":    "objstore/volume.Foresee",
-	"objstore/client/internal/writebehind.newFiles.track": "objstore/volume.Foresee",
+	"objstore/client/internal/writebehind.clone":       "objstore/client/internal/writebehind.replayable",
+	"objstore/client/internal/metacache.Cache.Execute": "objstore/volume.Foresee",
 }
 
 // continues lists the switches that handle the default case of another one.

@@ -177,22 +177,17 @@ func TestAnsweredEarly(t *testing.T) {
 		return r
 	}
 	apply(create("first"), objstore.Committed) // from here on it is its own
-	want := map[string]objstore.Ino{}
-	for i := range 20 { // a first rename waits for its commit
-		name := fmt.Sprint("m", i)
-		want[name+":2,S"] = apply(create("tmp"), objstore.Ordered).Attr.Ino
-		apply(objstore.Rename{OldParent: root, OldName: "tmp", NewParent: root, NewName: name}, objstore.Ordered)
-	}
 	f.hush(pg, old.opt.ID)
 
+	want := map[string]objstore.Ino{}
 	for i := range 20 {
 		name := fmt.Sprint("m", i)
-		want[name+".new"] = apply(create(name+".new"), objstore.Ordered).Attr.Ino
+		want[name+":2,S"] = apply(create(name), objstore.Ordered).Attr.Ino
 		apply(objstore.Rename{OldParent: root, OldName: name, NewParent: root, NewName: name + ":2,S"}, objstore.Ordered)
 	}
 	apply(objstore.Remove{Parent: root, Name: "first"}, objstore.Ordered)
 	body := []byte("Subject: early")
-	file := want["m7.new"]
+	file := want["m7:2,S"]
 	apply(objstore.Write{Ino: file, Size: uint64(len(body)), Mtime: 1, Extents: []objstore.Extent{{Len: uint32(len(body)), Kind: objstore.Inline, Data: body}}}, objstore.Ordered)
 	clear(body) // the caller's again
 	f.kill(old.opt.ID)

@@ -197,12 +197,9 @@ func (w *worker) deliver(a *account, r *rand.Rand) (string, error) {
 		return did, err
 	}
 	w.model.acknowledge(msg, delivered, by)
-	hesitate(r)
-	if err := syncDir(); err != nil {
-		return did, err
-	}
 	w.model.synced(msg)
-	return did, nil
+	hesitate(r)
+	return did, syncDir()
 }
 
 // copyMessage stores a message as cp does: under its final name, and without a sync.

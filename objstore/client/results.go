@@ -6,7 +6,6 @@ import (
 
 	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
-	"pillarbox/objstore/client/internal/routing"
 )
 
 // A change whose response is lost may have been applied. The client normally sends it again, and
@@ -34,15 +33,6 @@ func storedResults(ctx context.Context, osd OSD, pg uint32, seqs []uint64) (map[
 		return map[uint64]objstore.Result{}, nil
 	}
 	return results, err
-}
-
-// leavesDoubt reports whether an attempt that ended with err may have been applied without a response.
-func leavesDoubt(err error) bool {
-	if err == nil {
-		return false
-	}
-	k := routing.KindOf(err)
-	return k == 0 || k == objstore.Unavailable || k == objstore.Elsewhere
 }
 
 // resolve decides a request that has failed after an attempt without a response. It returns the

@@ -176,7 +176,9 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		if err == nil {
 			err = req.Record(r)
 		}
-		inDoubt = inDoubt || leavesDoubt(err)
+		if !errors.Is(err, objstore.Fenced) { // the leader checks the lease first
+			inDoubt = inDoubt || routing.Undecided(err)
+		}
 		return r, err
 	}
 	r, err := askLeader(ctx, c, vol, underLease, attempt)
@@ -190,9 +192,5 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		}
 	}
 	c.cache.EndChange(q, c.leases.Stream(req.Group()), ch, r, err)
-	r = req.Finish(r, err)
-	if err := req.AwaitPublished(ctx); err != nil {
-		return objstore.Result{}, err
-	}
-	return r, err
+	return req.Finish(r, err), err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 )
 
 // accountName says whether a directory of this name can be an account. The
@@ -107,7 +108,7 @@ func (c *Client) makeAccount(ctx context.Context, ch objstore.Create, p objstore
 	if err == nil {
 		_, err = c.apply(ctx, objstore.AttachVolume{Vol: vol, Parent: ch.Parent, Name: ch.Name}, p)
 	}
-	if uncertain(err) {
+	if routing.Undecided(err) {
 		return objstore.Result{}, c.unfinished(vol, err)
 	}
 	if err != nil {
@@ -126,11 +127,6 @@ func (c *Client) found(ctx context.Context, vol objstore.VolumeID, parent objsto
 		}
 	}
 	return err
-}
-
-// uncertain says whether a change that failed may have been made all the same.
-func uncertain(err error) bool {
-	return errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.Fenced)
 }
 
 // unfinished returns err. If there is one, it settles the volume later: a sealed volume that
@@ -229,7 +225,7 @@ func (c *Client) replacing(ctx context.Context, vol objstore.VolumeID, dir objst
 	if err == nil {
 		res, err = change(objstore.VolumeRoot(vol))
 	}
-	if uncertain(err) {
+	if routing.Undecided(err) {
 		return objstore.Result{}, c.unfinished(vol, err)
 	}
 	if err != nil {

@@ -38,7 +38,7 @@ func (r *stallRound) newFile(path string, random *rand.Rand) callRequest {
 // useFile takes a new file through a part of a message's life. It stops at the first error, so that its effect stays visible.
 func (r *stallRound) useFile(who string, random *rand.Rand, n int) {
 	in := func(dir string) string { return r.path(r.stalled, callsUser, fmt.Sprint(dir, "/", who, "-", n)) }
-	tmp, fresh, seen := in("tmp"), in("new"), in("cur")
+	tmp, fresh, seen := in("tmp"), in("new"), in("cur")+":2,"
 	script := []callRequest{r.newFile(tmp, random), {Verb: callRename, Path: tmp, To: fresh}}
 	if random.IntN(2) == 0 {
 		script = append(script[:1], callRequest{Verb: callLink, Path: tmp, To: fresh}, callRequest{Verb: callUnlink, Path: tmp})
@@ -46,14 +46,14 @@ func (r *stallRound) useFile(who string, random *rand.Rand, n int) {
 	script = append(script, []callRequest{
 		{Verb: callRename, Path: fresh, To: seen},
 		{Verb: callRead, Path: seen},
-		{Verb: callRename, Path: seen, To: seen + ":S"},
-		{Verb: callUnlink, Path: seen + ":S"},
+		{Verb: callRename, Path: seen, To: seen + "S"},
+		{Verb: callUnlink, Path: seen + "S"},
 	}...)
 	switch random.IntN(8) {
 	case 0:
 		script = []callRequest{{Verb: callMkdir, Path: tmp}}
 	case 1, 2:
-		script[len(script)-1] = callRequest{Verb: callLink, Path: seen + ":S", To: seen + ":copy"}
+		script[len(script)-1] = callRequest{Verb: callLink, Path: seen + "S", To: seen + "copy"}
 	default:
 		script = script[:1+random.IntN(len(script))]
 	}

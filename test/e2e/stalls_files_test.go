@@ -85,8 +85,8 @@ func (r *stallRound) wantEffects(calls ...*madeCall) {
 		first, v := calls[0], lostChange
 		var changes []nameChange
 		var names, history []string
-		for i, c := range calls {
-			changes, history = append(changes, r.effectOf(c, i)), append(history, c.String())
+		for _, c := range calls {
+			changes, history = append(changes, r.effectOf(c)), append(history, c.String())
 			if c.Verb == callRead && c.succeeded() && c.result.Text != first.Text {
 				r.violated(wrongResult, "%v: %d wrong bytes", c, len(c.result.Text))
 			}
@@ -109,19 +109,17 @@ func (r *stallRound) wantEffects(calls ...*madeCall) {
 	})
 }
 
-// effectOf applies the durability table of docs/design/consistency.md to the nth call for a file.
-func (r *stallRound) effectOf(c *madeCall, n int) nameChange {
+// effectOf applies the durability table of docs/design/consistency.md to a call.
+func (r *stallRound) effectOf(c *madeCall) nameChange {
 	change, durable := nameChange{failed: !c.succeeded()}, false
 	switch c.Verb {
-	case callCreate:
+	case callCreate, callMkdir:
 		change.adds, durable = trackedName(c.Path), true
-	case callMkdir:
-		change.adds, durable = trackedName(c.Path), !r.stallsOSD()
 	case callLink:
-		change.adds, durable = trackedName(c.To), n == 1
+		change.adds, durable = trackedName(c.To), true
 	case callRename:
-		delivery := n == 1 && filepath.Dir(c.Path) != filepath.Dir(c.To)
-		change.removes, change.adds, durable = trackedName(c.Path), trackedName(c.To), delivery
+		changesFlags := strings.Contains(filepath.Base(c.To), ":2,")
+		change.removes, change.adds, durable = trackedName(c.Path), trackedName(c.To), !changesFlags
 	case callUnlink:
 		change.removes = trackedName(c.Path)
 	}

@@ -18,6 +18,15 @@ func KindOf(err error) objstore.Kind {
 	return k
 }
 
+// Undecided reports whether a change has failed without a decision by the leader, so that it may
+// have been applied. An OSD returns no other kind of error after it has applied a change of names.
+func Undecided(err error) bool {
+	if err != nil && KindOf(err) == 0 {
+		return true
+	}
+	return errors.Is(err, objstore.Unavailable) || errors.Is(err, objstore.Elsewhere) || errors.Is(err, objstore.Fenced)
+}
+
 // GaveUp returns the error of an operation whose context has ended. It quotes the failures of
 // the last round as text, so that callers see only the kind Unavailable.
 func GaveUp(ctx context.Context, last []error) error {

@@ -14,7 +14,7 @@ import (
 // metadata. If handled is false, nothing has happened, and the caller continues with Begin.
 // That includes a change whose pinned lease has expired.
 //
-// A change that is Committed or publishes a new file returns after its commit. One that affects a
+// A Committed change returns after its commit. One that affects a
 // directory inode returns when the leader has received it. Others return at once.
 func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.Promise, pin lease.Pin) (_ objstore.Result, handled bool, _ error) {
 	session, id := q.cfg.Session, ch.Volume()
@@ -46,7 +46,7 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 	c.inodes, v.delegation.nextID = f.Inodes, f.Next
 	q.enqueue(g, c, unsent)
 	var w *waiter
-	if publishes := v.newFiles.track(ch, f.Attr.Ino); publishes || level == objstore.Committed {
+	if level == objstore.Committed {
 		w = g.addAuthor(c, committed)
 	} else if f.Attr.IsDir() {
 		w = g.addAuthor(c, ordered)

@@ -36,21 +36,3 @@ func TestCommittedChangesSurviveDiscard(t *testing.T) {
 		t.Errorf("the volumes have lost %d and %d changes, want 1 and 0", first, second)
 	}
 }
-
-// The leader may be cut off together with the client, so its acknowledgement does not publish a file.
-func TestPublishingRenameFailsIfItIsLost(t *testing.T) {
-	m := newIdleModel(t)
-	succeed(m, send(m, objstore.Ordered, objstore.Ordered), 4)
-	for _, want := range []error{objstore.Fenced, nil} { // only the first rename waits
-		r, err := m.q.Begin(t.Context(), objstore.Rename{OldParent: createIn1.Parent, NewParent: createIn1.Parent}, objstore.Ordered)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Prepare(0, m.Turn(0))
-		succeed(m, r, 5)
-		m.q.Discard(0, func(objstore.VolumeID) bool { return true })
-		if got := r.AwaitPublished(t.Context()); !errors.Is(got, want) {
-			t.Errorf("got %v, want %v", got, want)
-		}
-	}
-}

@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/lease"
+	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/volume"
 )
 
@@ -159,7 +160,7 @@ func (m *model) ToLeader(ctx context.Context, pg uint32, op func(context.Context
 			lease, _ := objstore.LeaseOf(leased)
 			err = op(leased, m, lease.Turn)
 		}
-		if k := kindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere {
+		if k := routing.KindOf(err); k != objstore.Unavailable && k != objstore.Elsewhere {
 			return err
 		}
 	}

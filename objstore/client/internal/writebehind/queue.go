@@ -2,7 +2,6 @@ package writebehind
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -121,10 +120,4 @@ func (q *Queue) CountUncommitted(count func(v objstore.VolumeID, n int)) {
 			count(c.op.Volume(), 1)
 		}
 	}
-}
-
-func kindOf(err error) objstore.Kind {
-	var k objstore.Kind
-	errors.As(err, &k)
-	return k
 }

@@ -117,18 +117,3 @@ func TestPreviousLeaderCannotCommit(t *testing.T) {
 		t.Errorf("got %v, want Elsewhere", err)
 	}
 }
-
-// The rename that publishes a message is recognized however many files its account has created.
-func TestPublishingRenameIsRecognized(t *testing.T) {
-	var f newFiles
-	for ino := objstore.Ino(0); ino < 4*maxNewFiles; ino += 2 {
-		f.track(objstore.Create{}, ino)
-		f.track(objstore.Create{}, ino+1) // keeps its first name
-		if !f.track(objstore.Rename{}, ino) {
-			t.Fatalf("the first rename of file %d was not recognized", ino)
-		}
-	}
-	if len(f) > maxNewFiles {
-		t.Errorf("%d files are tracked", len(f))
-	}
-}

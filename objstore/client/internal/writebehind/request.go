@@ -8,18 +8,17 @@ import (
 
 	"pillarbox/internal/core/prefetch"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/routing"
 )
 
 // Request is a change that the leader executes. After Begin, one goroutine calls Prepare before
-// each attempt, Record after a successful one, and Finish exactly once. It then calls AwaitPublished.
+// each attempt, Record after a successful one, and Finish exactly once.
 type Request struct {
 	q     *Queue
 	op    objstore.Change // nil after BeginAcquire
 	vol   *volumeState    // nil for an independent change
 	level objstore.Promise
 	seq   uint64
-
-	publishing *waiter // see AwaitPublished; usually nil
 
 	// Of the last attempt.
 	group *group
@@ -116,19 +115,7 @@ func (r *Request) Record(res objstore.Result) error {
 	c.index = cmp.Or(res.Index, unknownIndex) // the response to a retry has no index
 	c.timestamp = cmp.Or(max(res.Attr.Ctime, res.Dirs[0].Mtime, res.Dirs[1].Mtime), c.queuedAt.UnixNano())
 	q.enqueue(g, c, ordered)
-	if r.vol.newFiles.track(r.op, c.ino) {
-		r.publishing = g.addAuthor(c, committed)
-	}
 	return nil
-}
-
-// AwaitPublished waits for the commit of an Ordered change that has published a new file. The leader's
-// acknowledgement is not enough, because a stall of this host can cut off the leader too.
-func (r *Request) AwaitPublished(ctx context.Context) error {
-	if r.publishing == nil {
-		return nil
-	}
-	return r.q.wait(ctx, r.group, r.publishing)
 }
 
 // RequireCommit raises the level to Committed, as after the response Shared.
@@ -172,7 +159,7 @@ func (r *Request) updateVolume(res objstore.Result, err error) {
 	stream := q.cfg.Session.Stream(r.group.pg)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	refused := err != nil && !interrupted(err) // a refusal says nothing about other clients
+	refused := err != nil && !routing.Undecided(err) // a refusal says nothing about other clients
 	r.leaveVolume(res.Own || refused && v.soleClient)
 	if q.cfg.Session.Turn(r.group.pg) != r.turn {
 		d.fire(revoke) // an offer would be the previous leader's
@@ -187,9 +174,6 @@ func (r *Request) updateVolume(res objstore.Result, err error) {
 	if d.state == delegated && d.number == 0 {
 		q.delegations++
 		d.number = q.delegations
-	}
-	if err == nil && r.level == objstore.Committed { // otherwise Record has tracked it
-		v.newFiles.track(r.op, res.Attr.Ino)
 	}
 }
 

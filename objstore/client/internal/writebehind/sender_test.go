@@ -56,7 +56,7 @@ func acquire(m *model) {
 	r.FinishAcquire(distantNext, nil)
 }
 
-// A sync takes one round trip, also behind a background batch or a rename that publishes a file.
+// A sync takes one round trip, also behind a background batch.
 func TestSyncTakesOneRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t, 0)

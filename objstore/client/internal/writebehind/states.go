@@ -2,8 +2,8 @@ package writebehind
 
 import (
 	"pillarbox/internal/core/invariant"
-	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/lease"
+	"pillarbox/objstore/client/internal/routing"
 )
 
 // This file has the transitions of both state machines in the package comment.
@@ -134,7 +134,7 @@ func (d *delegation) endRequest(r response) {
 		d.fire(offer)
 	case r.err == nil:
 		d.fire(revoke)
-	case kindOf(r.err) == 0 || interrupted(r.err):
+	case routing.Undecided(r.err):
 		d.inDoubt = max(d.inDoubt, r.seq)
 		d.fire(revoke)
 	default:
@@ -151,10 +151,4 @@ func (d *delegation) endRequest(r response) {
 		d.stream = r.stream
 		d.fire(confirm)
 	}
-}
-
-// interrupted reports whether a request failed without a decision by the leader.
-func interrupted(err error) bool {
-	k := kindOf(err)
-	return k == objstore.Unavailable || k == objstore.Elsewhere || k == objstore.Fenced
 }

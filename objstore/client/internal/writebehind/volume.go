@@ -1,16 +1,9 @@
 package writebehind
 
-import (
-	"maps"
-	"slices"
+import "pillarbox/objstore"
 
-	"pillarbox/objstore"
-)
-
-const (
-	maxVolumes  = 1 << 14 // idle volumes are forgotten beyond this number
-	maxNewFiles = 1000    // per volume
-)
+// maxVolumes is the number beyond which idle volumes are forgotten.
+const maxVolumes = 1 << 14
 
 // volumeState is the write-behind state of one volume.
 type volumeState struct {
@@ -20,9 +13,8 @@ type volumeState struct {
 	committing int           // requests in flight that wait for their commit
 	exclusive  chan struct{} // closed when the Ordered request in flight ends; nil without one
 
-	unsent   int // changes in that state
-	bodies   int // uncommitted local changes with small bodies
-	newFiles newFiles
+	unsent int // changes in that state
+	bodies int // uncommitted local changes with small bodies
 }
 
 func (v *volumeState) idle() bool {
@@ -85,31 +77,4 @@ func (q *Queue) revokeGroup(pg uint32) {
 			v.delegation.fire(revoke)
 		}
 	}
-}
-
-// newFiles holds recently created files that still have only their first name.
-type newFiles map[objstore.Ino]struct{}
-
-// track records a change, and reports whether it gives a new file its second name. Mail
-// software publishes a message that way, and some then acknowledges it without a sync.
-func (f *newFiles) track(ch objstore.Change, ino objstore.Ino) (publishes bool) {
-	switch ch.(type) {
-	case objstore.Create:
-		if len(*f) >= maxNewFiles { // the newest may be messages that are about to be published
-			median := slices.Sorted(maps.Keys(*f))[maxNewFiles/2]
-			maps.DeleteFunc(*f, func(ino objstore.Ino, _ struct{}) bool { return ino < median })
-		}
-		if *f == nil {
-			*f = newFiles{}
-		}
-		(*f)[ino] = struct{}{}
-	case objstore.Rename, objstore.Link:
-		_, publishes = (*f)[ino]
-		delete(*f, ino)
-	case objstore.Remove:
-		delete(*f, ino)
-	case objstore.SetXattr, objstore.Write, objstore.SetAttr:
-		// These change no name.
-	}
-	return publishes
 }
