@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"context"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -34,12 +35,10 @@ func (r *raw) expectReplay(ev objstore.Event) time.Time {
 // directory's new name yet.
 func (r restarting) awaitMove(thread uint32, at restart.Name) fuse.Status {
 	replayed := r.arriving.until(dirName{objstore.Ino(at.Dir), at.Name})
-	if time.Now().Before(replayed) && r.restarts.MayRestart(thread) {
-		call := restart.SyscallOf(thread)
-		for call.Kind == restart.Running && time.Now().Before(replayed) {
-			call = restart.SyscallOf(thread)
-		}
-		if call.Kind == restart.Rename {
+	if time.Now().Before(replayed) {
+		ctx, cancel := context.WithDeadline(r.ctx, replayed)
+		defer cancel()
+		if r.restarts.MayRestartRename(ctx, thread) {
 			r.lockMeter.restarts.Add(1)
 			return r.restarts.RestartLookup(thread, at, func() { time.Sleep(time.Until(replayed)) })
 		}

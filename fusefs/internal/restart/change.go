@@ -145,7 +145,7 @@ func (t *Table) detachWhenSlow(thread uint32, c *call) bool {
 		switch in := t.cfg.Syscall(thread); in.Kind {
 		case Running:
 			timer.Reset(c.Limit)
-		case Restartable, Rename:
+		case Creation, Restartable, Rename:
 			return t.detach(thread, c, in)
 		case Other:
 			return false

@@ -71,12 +71,8 @@ func (g *Gates) Pass(thread uint32, dir uint64) {
 	if len(holders) == 0 {
 		return
 	}
-	kind := g.cfg.Syscall(thread).Kind
-	for kind == Running && slices.ContainsFunc(holders, func(h *holder) bool { return !wait.Closed(h.done) }) {
-		time.Sleep(blockPoll)
-		kind = g.cfg.Syscall(thread).Kind
-	}
-	if kind == Rename {
+	held := func() bool { return slices.ContainsFunc(holders, func(h *holder) bool { return !wait.Closed(h.done) }) }
+	if g.cfg.isRenaming(thread, held) {
 		for _, h := range holders {
 			<-h.done
 		}

@@ -24,12 +24,7 @@ type lookup struct {
 func (t *Table) BeginLookup(ctx context.Context, thread uint32, limit time.Duration) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(limit, func() {
-		kind := t.cfg.Syscall(thread).Kind
-		for kind == Running && ctx.Err() == nil { // the thread has been preempted
-			time.Sleep(blockPoll)
-			kind = t.cfg.Syscall(thread).Kind
-		}
-		if kind == Rename && t.MayRestart(thread) {
+		if t.MayRestartRename(ctx, thread) {
 			cancel()
 		}
 	})
@@ -37,6 +32,12 @@ func (t *Table) BeginLookup(ctx context.Context, thread uint32, limit time.Durat
 		timer.Stop()
 		cancel()
 	}
+}
+
+// MayRestartRename reports whether a thread is in a rename that still has its restart. It waits
+// until the thread blocks or ctx ends.
+func (t *Table) MayRestartRename(ctx context.Context, thread uint32) bool {
+	return t.cfg.isRenaming(thread, func() bool { return ctx.Err() == nil }) && t.MayRestart(thread)
 }
 
 // lookupRestartsWithin bounds the time until the next request of a thread that restarts.

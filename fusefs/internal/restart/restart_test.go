@@ -239,7 +239,8 @@ func TestGateHoldsOnlyRenames(t *testing.T) {
 func FuzzParseSyscall(f *testing.F) {
 	for line, want := range map[string]Kind{
 		"running\n": Running, "-1 0x1 0x2\n": Other, "": Other, fmt.Sprint(unix.SYS_BIND, " 0x3\n"): Other,
-		fmt.Sprint(unix.SYS_RENAMEAT2, " 0x3\n"): Rename, fmt.Sprint(unix.SYS_MKDIRAT, " 0x3\n"): Restartable,
+		fmt.Sprint(unix.SYS_RENAMEAT2, " 0x3\n"): Rename, fmt.Sprint(unix.SYS_MKDIRAT, " 0x3\n"): Creation,
+		fmt.Sprint(unix.SYS_UNLINKAT, " 0x3\n"): Restartable,
 	} {
 		if got := parseSyscall(line).Kind; got != want {
 			f.Errorf("%q has kind %d, want %d", line, got, want)
@@ -247,7 +248,7 @@ func FuzzParseSyscall(f *testing.F) {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
-		if call := parseSyscall(line); (call.Kind == Rename || call.Kind == Restartable) && call.Args != line {
+		if call := parseSyscall(line); call.Kind != Other && call.Kind != Running && call.Args != line {
 			t.Errorf("%q has the arguments %q", line, call.Args)
 		}
 	})

@@ -20,8 +20,9 @@ type Kind int
 const (
 	Other       Kind = iota // any other call, or an unknown or ended thread
 	Running                 // the thread is not blocked, so its call is unknown
-	Restartable             // restarts after a change has failed with ESTALE
-	Rename                  // also restarts after a lookup has failed with ESTALE
+	Creation                // restarts after ESTALE, unless the lookup of its new name has failed
+	Restartable             // restarts after ESTALE
+	Rename                  // restarts after ESTALE, and may hold the mount's rename lock
 )
 
 // Syscall is the system call in which a thread is blocked.
@@ -33,7 +34,7 @@ type Syscall struct {
 var (
 	renames      = append([]int{unix.SYS_RENAMEAT2}, olderRenames...)
 	creations    = append([]int{unix.SYS_MKDIRAT, unix.SYS_MKNODAT, unix.SYS_LINKAT, unix.SYS_SYMLINKAT}, olderCreations...)
-	restartables = slices.Concat([]int{unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_UNLINKAT}, olderRestartables, creations)
+	restartables = append([]int{unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_UNLINKAT}, olderRestartables...)
 )
 
 // procIsOurs reports whether /proc uses the same thread IDs as the mount's requests.
@@ -75,6 +76,8 @@ func parseSyscall(line string) Syscall {
 		return Syscall{Kind: Running}
 	case err == nil && slices.Contains(renames, number):
 		return Syscall{Rename, line}
+	case err == nil && slices.Contains(creations, number):
+		return Syscall{Creation, line}
 	case err == nil && slices.Contains(restartables, number):
 		return Syscall{Restartable, line}
 	}
@@ -87,7 +90,5 @@ func RepeatsLookups(thread uint32) bool {
 	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", thread)); !procIsOurs() || errors.Is(err, os.ErrNotExist) {
 		return false
 	}
-	first, _, _ := strings.Cut(SyscallOf(thread).Args, " ")
-	number, err := strconv.Atoi(first)
-	return err != nil || !slices.Contains(creations, number)
+	return SyscallOf(thread).Kind != Creation
 }

@@ -24,6 +24,17 @@ type Config struct {
 	Paused func() bool
 }
 
+// isRenaming reports whether a thread is blocked in a rename. It waits for a preempted thread for
+// as long as the result is needed.
+func (c Config) isRenaming(thread uint32, needed func() bool) bool {
+	kind := c.Syscall(thread).Kind
+	for kind == Running && needed() {
+		time.Sleep(blockPoll)
+		kind = c.Syscall(thread).Kind
+	}
+	return kind == Rename
+}
+
 // Table tracks the threads whose system calls restart.
 type Table struct {
 	cfg         Config
