@@ -12,22 +12,32 @@ import (
 	"pillarbox/test/harness"
 )
 
+const carolUID = 5000
+
+// mountWithUncachedAccount gives carol's account to carolUID, and drops it from the kernel's cache.
+// It also returns a descriptor of the mount point.
+func mountWithUncachedAccount(t *testing.T) (stallingMount, int) {
+	t.Helper()
+	m := mountStalling(t)
+	m.check(errors.Join(os.Chmod(m.dir, 0o777), os.Chown(m.at("carol"), carolUID, carolUID)))
+	top, err := os.Open(m.dir)
+	m.check(err)
+	t.Cleanup(func() { m.check(top.Close()) })
+	m.ask("forget carol")
+	return m, int(top.Fd())
+}
+
 func TestMoveOfStalledAccount(t *testing.T) {
-	const owner = 5000
 	for name, c := range map[string]struct {
 		uid  int
 		want error
-	}{"root": {0, nil}, "owner": {owner, nil}, "stranger": {owner + 1, unix.EACCES}} {
+	}{"root": {0, nil}, "owner": {carolUID, nil}, "stranger": {carolUID + 1, unix.EACCES}} {
 		t.Run(name, func(t *testing.T) {
-			m := mountStalling(t)
-			m.check(errors.Join(os.Mkdir(m.at("domain"), 0), os.Chmod(m.at("domain"), 0o777), os.Chmod(m.dir, 0o777), os.Chown(m.at("carol"), owner, owner)))
-			top, err := os.Open(m.dir)
-			m.check(err)
-			defer func() { m.check(top.Close()) }()
-			m.ask("forget carol")
+			m, top := mountWithUncachedAccount(t)
+			m.check(errors.Join(os.Mkdir(m.at("domain"), 0), os.Chmod(m.at("domain"), 0o777)))
 			before := m.ask("restarts")
 			p := m.stall("account", func() error {
-				return errors.Join(unix.Setfsuid(c.uid), unix.Renameat2(int(top.Fd()), "carol", int(top.Fd()), "domain/carol", unix.RENAME_NOREPLACE))
+				return errors.Join(unix.Setfsuid(c.uid), unix.Renameat2(top, "carol", top, "domain/carol", unix.RENAME_NOREPLACE))
 			})
 			harness.Eventually(t, "the move restarts", func() bool { return m.ask("restarts") != before })
 			m.othersContinue()
@@ -40,7 +50,7 @@ func TestMoveOfStalledAccount(t *testing.T) {
 				home = m.at("carol")
 			}
 			var st unix.Stat_t
-			if err := unix.Stat(home, &st); err != nil || st.Uid != owner || st.Mode != unix.S_IFDIR|0o755 {
+			if err := unix.Stat(home, &st); err != nil || st.Uid != carolUID || st.Mode != unix.S_IFDIR|0o755 {
 				t.Errorf("%s has owner %d and mode %o: %v", home, st.Uid, st.Mode, err)
 			}
 		})
@@ -49,15 +59,9 @@ func TestMoveOfStalledAccount(t *testing.T) {
 
 // The second lookup outdates the permission check of the first caller.
 func TestOwnerMayEnterStalledAccount(t *testing.T) {
-	const owner = 5000
-	m := mountStalling(t)
-	m.check(errors.Join(os.Chmod(m.dir, 0o777), os.Chown(m.at("carol"), owner, owner)))
-	top, err := os.Open(m.dir)
-	m.check(err)
-	defer func() { m.check(top.Close()) }()
-	m.ask("forget carol")
+	m, top := mountWithUncachedAccount(t)
 	enter := func() error {
-		return errors.Join(unix.Setfsuid(owner), unix.Fstatat(int(top.Fd()), "carol/absent", &unix.Stat_t{}, 0))
+		return errors.Join(unix.Setfsuid(carolUID), unix.Fstatat(top, "carol/absent", &unix.Stat_t{}, 0))
 	}
 	callers := []*pending{m.stall("account", enter)}
 	for range 3 {
@@ -74,15 +78,9 @@ func TestOwnerMayEnterStalledAccount(t *testing.T) {
 
 // The kernel checks a chmod against its cached owner, without a request.
 func TestOwnerMayChmodStalledAccount(t *testing.T) {
-	const owner = 5000
-	m := mountStalling(t)
-	m.check(errors.Join(os.Chmod(m.dir, 0o777), os.Chown(m.at("carol"), owner, owner)))
-	top, err := os.Open(m.dir)
-	m.check(err)
-	defer func() { m.check(top.Close()) }()
-	m.ask("forget carol")
+	m, top := mountWithUncachedAccount(t)
 	p := m.stall("account", func() error {
-		return errors.Join(unix.Setfsuid(owner), unix.Fchmodat(int(top.Fd()), "carol", 0o700, 0))
+		return errors.Join(unix.Setfsuid(carolUID), unix.Fchmodat(top, "carol", 0o700, 0))
 	})
 	time.Sleep(2 * accountLimit)
 	m.ask("release")

@@ -113,7 +113,7 @@ func (q *Queue) Add(ev objstore.Event) {
 	idle := q.accounts[vol] == nil
 	q.mu.Unlock()
 	// The replay of an earlier event can bring this event's inode into the kernel's cache.
-	if idle && (!q.config.Cached(ev) || !MovesDir(ev) && q.status(ev, time.Now()) == watch.Unwatched) {
+	if idle && !q.mayNeedReplay(ev) {
 		return
 	}
 	q.mu.Lock()
@@ -132,6 +132,14 @@ func (q *Queue) Add(ev objstore.Event) {
 		a.dirMoved = time.Now()
 	}
 	q.notify(a)
+}
+
+// mayNeedReplay reports whether an event moves a cached directory, or may reach a watch.
+func (q *Queue) mayNeedReplay(ev objstore.Event) bool {
+	if !q.config.Cached(ev) {
+		return false
+	}
+	return MovesDir(ev) || q.status(ev, time.Now()) != watch.Unwatched
 }
 
 // MovesDir reports whether an event gives a directory another parent.
