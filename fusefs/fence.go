@@ -117,7 +117,7 @@ func (t *fenceTable) check(thread uint32, v objstore.VolumeID, match func(objsto
 }
 
 // guardName returns the context for removing or replacing a name. A fenced process may do that
-// only to lock files and to Maildir messages, which need no lock.
+// only to lock files and to Maildir messages, which need no lock. A barred one is limited to its own messages.
 func (r *raw) guardName(thread uint32, dir objstore.Ino, name string) (context.Context, error) {
 	v := dir.Volume()
 	kicked := r.kicked.Check(thread, v)
@@ -129,10 +129,23 @@ func (r *raw) guardName(thread uint32, dir objstore.Ino, name string) (context.C
 	if fenced == nil {
 		return pinned, nil
 	}
-	if part, err := r.nameAmong(dir, "tmp", "new", "cur"); err != nil || part != "" {
+	switch part, err := r.nameAmong(dir, "tmp", "new", "cur"); {
+	case err != nil || part == "tmp":
 		return r.ctx, err
+	case part != "" && (kicked == nil || r.mayRollBack(thread, dir, name)):
+		return r.ctx, nil
 	}
 	return nil, fenced
+}
+
+// mayRollBack reports whether a message can be a barred process's own delivery or copy. The process
+// must change no other message, because it may match other hosts' index records to the wrong files.
+func (r *raw) mayRollBack(thread uint32, dir objstore.Ino, name string) bool {
+	if kick.HasNamed(thread, name) {
+		return true
+	}
+	a, err := r.fs.Lookup(r.ctx, dir, name)
+	return err == nil && a.Nlink > 1 // a copy is a link, and keeps the original's name
 }
 
 // guardData returns the context for changing a file's data.
@@ -153,7 +166,8 @@ func (r *raw) fenceStatus(op string, in *fuse.InHeader, err error) fuse.Status {
 
 // readFenced handles a read that a fence has refused. Dovecot maps its indexes, and would die of
 // SIGBUS before it has acknowledged the recipients that it has served. Once it is barred it can damage
-// no index, so it receives the file's current contents. Other programs receive the refusal.
+// no index and expunge no other mail, so it receives the file's current contents.
+// Other programs receive the refusal.
 func (r *raw) readFenced(in *fuse.ReadIn, buf []byte, refusal error) (int, error) {
 	ino := objstore.Ino(in.NodeId)
 	r.kick(&in.InHeader)

@@ -1,6 +1,7 @@
 package kick
 
 import (
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -68,6 +69,20 @@ func (p *process) awaitsCommand() bool {
 
 // IsDovecot reports whether a process belongs to Dovecot.
 func IsDovecot(pid uint32) bool { return identify(pid) != nil }
+
+// HasNamed reports whether a process has chosen the name of a Maildir message. Dovecot's names have
+// the form SECONDS.M<microseconds>P<process>.HOST, with the ID from its own PID namespace.
+func HasNamed(pid uint32, name string) bool {
+	p := identify(pid)
+	if p == nil {
+		return false
+	}
+	id := uint64(pid)
+	if status, err := p.proc.NewStatus(); err == nil && len(status.NSpids) > 0 {
+		id = status.NSpids[len(status.NSpids)-1]
+	}
+	return strings.Contains(name, fmt.Sprintf("P%d.", id))
+}
 
 // IsExitingDovecot reports whether the kernel is closing the files of a Dovecot process that has ended.
 func IsExitingDovecot(pid uint32) bool {
