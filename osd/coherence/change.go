@@ -69,7 +69,8 @@ func (g *Group) Invalidate(ctx context.Context, self uint64, p objstore.Push) (o
 	}
 	defer g.endNeed(g.beginNeed(self, p.Volume))
 	sessions, observers, err := g.awaitOthers(ctx, p.Volume, self)
-	if slices.ContainsFunc(p.Events, concernsObservers) {
+	overrides := g.overridesLockFile(self, p.Events)
+	if overrides || slices.ContainsFunc(p.Events, concernsObservers) {
 		sessions, observers = append(sessions, g.omitUnconcerned(observers, p)...), nil
 	}
 	g.notify(observers, p.Volume, p.Events)
@@ -82,7 +83,7 @@ func (g *Group) Invalidate(ctx context.Context, self uint64, p objstore.Push) (o
 		if err != nil {
 			return nil, err
 		}
-		if len(unreached) == 0 || !g.needsEveryResponse(p, open) {
+		if len(unreached) == 0 || !overrides && !g.needsEveryResponse(p, open) {
 			break
 		}
 		if sessions, err = g.awaitReturn(ctx, unreached); err != nil {

@@ -17,6 +17,7 @@ import (
 //   - a lock that conflicts with one of its own
 //   - a purge or a probe in a volume that it uses, because only the client knows its open files
 //     and lock files
+//   - the removal of a lock file that it may hold
 //
 // A new leader grants no grace period. It does not know the session's locks, so the whole group
 // would have to wait.

@@ -107,3 +107,40 @@ func TestProbeOfRemovedLockFileDoesNotWait(t *testing.T) {
 		start(t, func() error { return other.lock(locks.Probe) }).returns(nil)
 	})
 }
+
+func TestSilentSessionLearnsOfOverriddenLockFile(t *testing.T) {
+	run(t, func(t *testing.T, l *leader) {
+		holder := l.connectShort(1)
+		check(t, holder.read())
+		other := l.reader(2)
+		probe := start(t, func() error { return other.lock(locks.Probe) })
+		holder.Ack(objstore.Ack{Seq: holder.push().Seq, Busy: []objstore.Ino{testIno}})
+		probe.returns(errNotGranted)
+		holder.silent = true
+		l.tick(shortLeaseTicks + 1)
+
+		removal := func(ino objstore.Ino) []objstore.Event {
+			return []objstore.Event{{Kind: objstore.Removed, Ino: ino, Type: objstore.ModeRegular, Name: "dovecot-uidlist.lock"}}
+		}
+		remove := func(ino objstore.Ino) request {
+			return start(t, func() error {
+				_, err := l.group.Invalidate(t.Context(), 2, objstore.Push{Volume: testVol, Events: removal(ino)})
+				return err
+			})
+		}
+		remove(testIno + 1).returns(nil) // its own lock file
+		override := remove(testIno)
+		override.waits("the holder still relies on its lock")
+		if !l.group.AwaitsObservers(2, testVol, removal(testIno)) {
+			t.Error("the volume's owner would send only a notice")
+		}
+		back := l.connectShort(1)
+		back.reclaim(true)
+		p := back.push()
+		if p.Events[0] != removal(testIno)[0] {
+			t.Errorf("the holder has received %+v", p)
+		}
+		back.Ack(objstore.Ack{Seq: p.Seq})
+		override.returns(nil)
+	})
+}

@@ -35,6 +35,8 @@ type client struct {
 	removal   uint64                          // index of the entry that removes its record, or 0; others wait for that commit
 	deadline  int64                           // the tick at which its lease expires unless it reclaims
 	volumes   map[objstore.VolumeID]volumeUse // the volumes it may have cached, or observes
+
+	heldElsewhere []objstore.Ino // the last lock files that its probes have found held; see lockprobe.go
 }
 
 type volumeUse struct {

@@ -78,7 +78,8 @@ func concernsObservers(e objstore.Event) bool {
 
 // AwaitsObservers reports whether an owner's change needs Invalidate instead of Notify.
 func (g *Group) AwaitsObservers(self uint64, vol objstore.VolumeID, events []objstore.Event) bool {
-	return slices.ContainsFunc(events, concernsObservers) && len(g.otherUsers(vol, self)) > 0
+	concerned := slices.ContainsFunc(events, concernsObservers) || g.overridesLockFile(self, events)
+	return concerned && len(g.otherUsers(vol, self)) > 0
 }
 
 // otherUsers includes a session that has just ended its release and awaits a recall.
