@@ -108,7 +108,10 @@ func (d eximDriver) isLMTP() bool {
 	return d.options["driver"] == "lmtp" || d.options["protocol"] == "lmtp"
 }
 
-func (d eximDriver) isDovecotLDA() bool { return strings.Contains(d.options["command"], "dovecot-lda") }
+func (d eximDriver) isDovecotLDA() bool {
+	command := d.options["command"]
+	return strings.Contains(command, "dovecot-lda") || strings.Contains(command, "/dovecot/deliver")
+}
 
 // passesToDovecot reports whether Exim may deliver to the store without using the mount itself.
 func (e *eximSettings) passesToDovecot() bool {
@@ -138,13 +141,18 @@ func (h *Host) eximUse(_ context.Context, m *mount) (*mailServer, error) {
 	return server, nil
 }
 
-func (h *Host) checkExim(_ context.Context, r *Result) {
+func (h *Host) checkExim(ctx context.Context, r *Result) {
 	if len(h.mounts) == 0 {
 		return
 	}
 	e, err := h.exim()
 	if r.failed(err) || e == nil {
 		return
+	}
+	if agents := e.ldaTransports(); len(agents) > 0 && h.dovecotUsesStore(ctx, r) {
+		for _, transport := range agents {
+			transport.checkLDA(r)
+		}
 	}
 	for _, router := range e.routers {
 		point := router.guarded()
