@@ -4,10 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
 )
 
 func TestSaturation(t *testing.T) {
@@ -40,6 +43,13 @@ func TestSaturation(t *testing.T) {
 	}
 }
 
+func (m stallingMount) count(question string) int {
+	m.Helper()
+	n, err := strconv.Atoi(m.ask(question))
+	m.check(err)
+	return n
+}
+
 // The limits of the calls that queue for a lock must not add up.
 func TestManyStalledCallsDelayOthersBriefly(t *testing.T) {
 	for _, kind := range []string{"Rename", "Lookup c", "account"} {
@@ -52,22 +62,22 @@ func TestManyStalledCallsDelayOthersBriefly(t *testing.T) {
 				dirs = append(dirs, dir)
 			}
 			m.ask("forget carol")
+			restarts, slow := m.count("restarts"), m.count("slow")
 			m.ask("stall " + kind)
 			defer m.ask("release")
 			var calls []*pending
 			for _, dir := range dirs {
 				calls = append(calls, start(func() error { return unix.Rename(dir+"/a", dir+"/new/c") }))
 			}
-			time.Sleep(stallLimit / 2)
-			began := time.Now()
+			harness.Eventually(t, "all renames restart", func() bool { return m.count("restarts")-restarts >= len(calls) })
 			m.check(m.result("another account's work", start(func() error {
 				if kind == "account" {
 					return unix.Chmod(m.dir, 0o755) // needs the parent's lock
 				}
 				return unix.Rename(m.at("bob/tmp/a"), m.at("bob/new/a"))
 			})))
-			if took := time.Since(began); took > time.Second {
-				t.Errorf("another account has waited for %v", took)
+			if n := m.count("slow") - slow; n > len(calls)/2 {
+				t.Errorf("%d of %d calls have held the lock for their full limit", n, len(calls))
 			}
 			m.ask("release")
 			for _, p := range calls {

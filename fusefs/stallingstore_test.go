@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/storetest"
 	"pillarbox/objstore"
+	"pillarbox/objstore/locks"
 )
 
 // stallingEnv makes the test's file server a cluster's mount of a stallingStore.
@@ -27,6 +29,9 @@ type stallingStore struct {
 	released chan struct{} // closed when err is set
 	err      error
 	blocked  int // calls since the last command to stall
+
+	steps int  // until an outage begins; 0 if none is planned
+	down  bool // all calls fail
 }
 
 func newStallingStore(ctx context.Context) (*stallingStore, error) {
@@ -51,6 +56,10 @@ func newStallingStore(ctx context.Context) (*stallingStore, error) {
 
 func (s *stallingStore) block(ctx context.Context, kind string, vol objstore.VolumeID) error {
 	s.mu.Lock()
+	if s.down {
+		s.mu.Unlock()
+		return objstore.Unavailable
+	}
 	released, blocks := s.released, kind == s.kind && vol != s.bob
 	if blocks {
 		s.blocked++
@@ -69,8 +78,30 @@ func (s *stallingStore) block(ctx context.Context, kind string, vol objstore.Vol
 	}
 }
 
+// step precedes and follows each change, sync and lock request.
+func (s *stallingStore) step() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.steps > 0 {
+		s.steps--
+		s.down = s.steps == 0
+	}
+}
+
+// Lock grants every request.
+func (s *stallingStore) Lock(ctx context.Context, r locks.Request) (locks.Answer, error) {
+	s.step()
+	defer s.step()
+	return locks.Answer{Granted: true}, s.block(ctx, "Lock", r.Ino.Volume())
+}
+
+func (*stallingStore) Locked(objstore.Ino) bool   { return false }
+func (*stallingStore) LostLock(objstore.Ino) bool { return false }
+
 // Apply blocks after the change, as a leader does that waits for another host. A failure changes nothing.
 func (s *stallingStore) Apply(ctx context.Context, c objstore.Change, p objstore.Promise) (objstore.Result, error) {
+	s.step()
+	defer s.step()
 	if err := s.block(ctx, "before change", c.Volume()); err != nil {
 		return objstore.Result{}, err
 	}
@@ -124,6 +155,8 @@ func (s *stallingStore) ReadDir(ctx context.Context, dir objstore.Ino, after uin
 }
 
 func (s *stallingStore) Sync(ctx context.Context, vol objstore.VolumeID) error {
+	s.step()
+	defer s.step()
 	return s.block(ctx, "Sync", vol)
 }
 
@@ -147,6 +180,15 @@ func (s *stallingStore) answer(m *Mounted, command string) string {
 			s.kind = ""
 			close(s.released)
 		}
+	case "outage":
+		s.steps, _ = strconv.Atoi(kind)
+	case "recover":
+		wasDown := s.down
+		s.steps, s.down = 0, false
+		return fmt.Sprint(wasDown)
+	case "slow":
+		stats := m.Stats()
+		return fmt.Sprint(max(countStalled(stats.RenameLock), countStalled(stats.Ops["lookup"])))
 	case "forget":
 		m.raw.notifier.EntryNotify(uint64(mountRoot), kind)
 	case "blocked":
@@ -159,6 +201,16 @@ func (s *stallingStore) answer(m *Mounted, command string) string {
 		return fmt.Sprint(m.raw.restarts.Idle() && m.raw.fs.Stats().OpenFiles == 0)
 	}
 	return "done"
+}
+
+// countStalled returns the number of requests that have reached stallLimit.
+func countStalled(t Times) (n uint64) {
+	for step, count := range t.Steps {
+		if StepEnd(step) > stallLimit {
+			n += count
+		}
+	}
+	return n
 }
 
 // serveStalling is serve for a stallingStore.
