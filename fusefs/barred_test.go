@@ -1,8 +1,15 @@
 package fusefs
 
 import (
+	"log/slog"
+	"os"
 	"os/exec"
 	"testing"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"pillarbox/objstore"
+	"pillarbox/test/harness"
 )
 
 // barredAgent has a truncation fail in an outage, and then changes names.
@@ -32,4 +39,18 @@ func TestBarredAgentRemovesOnlyItsOwnMessages(t *testing.T) {
 	if got, want := m.tree("alice"), edit("-tmp/a=a -tmp/b=b"); got != want {
 		t.Errorf("the account has\n%s, want\n%s", got, want)
 	}
+}
+
+func TestLockOfFailedHandleBarsDovecot(t *testing.T) {
+	program := t.TempDir() + "/dovecot-lda"
+	if err := os.Symlink("/bin/sleep", program); err != nil {
+		t.Fatal(err)
+	}
+	agent := harness.Spawn(t, exec.Command(program, "600"), "")
+	defer agent.Kill()
+	r := &raw{log: slog.New(slog.DiscardHandler)}
+	r.handles.m = map[uint64]*handle{1: {failed: true}}
+	in := fuse.LkIn{Fh: 1}
+	in.NodeId, in.Pid = uint64(objstore.VolumeRoot(7)), uint32(agent.Pid())
+	harness.Eventually(t, "the agent is barred", func() bool { return r.SetLk(nil, &in) == statusStale && r.kicked.Check(in.Pid, 7) != nil })
 }

@@ -23,7 +23,7 @@ func (r *raw) createOrOpen(in *fuse.CreateIn, name string, out *fuse.CreateOut) 
 		case objstore.Gone(err):
 			continue
 		case err != nil:
-			return r.status("create", in.NodeId, err)
+			return r.status("create", &in.InHeader, err)
 		case !isOwnFile(&a, in.Uid):
 			return statusStale // the kernel looks the name up again, and checks its type and permissions
 		}

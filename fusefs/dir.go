@@ -49,7 +49,7 @@ func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *
 	}
 	if err != nil {
 		r.dotlocks.StatFailed(in.Pid, dir, err)
-		return r.status("lookup", in.NodeId, err)
+		return r.status("lookup", in, err)
 	}
 	closed := lostgroup.Closed(a)
 	if closed && in.Uid != 0 {
@@ -90,7 +90,7 @@ func (r *raw) make(op string, in *fuse.InHeader, c objstore.Create, out *fuse.En
 	l := r.lent(c.Parent, c.Name)
 	a, err := r.fs.Make(r.ctx, c)
 	if err != nil {
-		return r.status(op, in.NodeId, err)
+		return r.status(op, in, err)
 	}
 	r.fillEntry(l, &a, true, out)
 	return fuse.OK
@@ -99,7 +99,7 @@ func (r *raw) make(op string, in *fuse.InHeader, c objstore.Create, out *fuse.En
 // Readlink implements fuse.RawFileSystem.
 func (r *raw) Readlink(_ <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Status) {
 	s, err := r.fs.Readlink(r.ctx, objstore.Ino(in.NodeId))
-	return []byte(s), r.status("readlink", in.NodeId, err)
+	return []byte(s), r.status("readlink", in, err)
 }
 
 // Link implements fuse.RawFileSystem.
@@ -109,7 +109,7 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 	if c.Ino.Volume() != c.Parent.Volume() {
 		copied, err := r.copyForLink(c)
 		if err != nil {
-			return r.status("link", in.NodeId, err)
+			return r.status("link", &in.InHeader, err)
 		}
 		defer copied.Release()
 		c.Ino = copied.Ino()
@@ -126,7 +126,7 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 		}
 	}
 	if err != nil {
-		return r.status("link", in.NodeId, err)
+		return r.status("link", &in.InHeader, err)
 	}
 	r.fillEntry(l, &a, true, out)
 	return fuse.OK
@@ -141,9 +141,9 @@ func (r *raw) Unlink(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Sta
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	ctx, err := r.guardName(in.Pid, objstore.Ino(in.NodeId), name)
 	if err != nil {
-		return r.status("unlink", in.NodeId, err)
+		return r.status("unlink", in, err)
 	}
-	return r.status("unlink", in.NodeId, r.dotlocks.Remove(ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
+	return r.status("unlink", in, r.dotlocks.Remove(ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
 }
 
 // Rmdir implements fuse.RawFileSystem.
@@ -152,7 +152,7 @@ func (r *raw) Rmdir(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Stat
 		return fuse.OK
 	}
 	defer r.dirs.change(in.NodeId, in.NodeId)()
-	return r.status("rmdir", in.NodeId, r.fs.Remove(r.ctx, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name, Dir: true}))
+	return r.status("rmdir", in, r.fs.Remove(r.ctx, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name, Dir: true}))
 }
 
 // Rename implements fuse.RawFileSystem.
@@ -230,7 +230,7 @@ func (r *raw) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if errors.Is(err, cachefs.ErrLost) {
 		r.lossReports.add(in.Pid, dir.Volume(), known+1)
 	}
-	return r.status("fsyncdir", in.NodeId, err)
+	return r.status("fsyncdir", &in.InHeader, err)
 }
 
 // A listing's offsets are the entries' cookies; these two come before them all.
@@ -252,7 +252,7 @@ func (r *raw) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList
 	err := r.list(ctx, in, out, entryGuess, false, func(e *objstore.DirEntry) bool {
 		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie})
 	})
-	return r.status("readdir", in.NodeId, err)
+	return r.status("readdir", &in.InHeader, err)
 }
 
 // ReadDirPlus implements fuse.RawFileSystem.
@@ -269,7 +269,7 @@ func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 		}
 		return reply != nil
 	})
-	return r.status("readdirplus", in.NodeId, err)
+	return r.status("readdirplus", &in.InHeader, err)
 }
 
 // list feeds add with the entries behind the request's offset until the reply is full.
@@ -328,7 +328,7 @@ func (r *raw) lookupDot(in *fuse.InHeader, name string, out *fuse.EntryOut) fuse
 		a, err = r.fs.GetAttr(ctx, a.Parent)
 	}
 	if err != nil {
-		return r.status("lookup", in.NodeId, err)
+		return r.status("lookup", in, err)
 	}
 	if a.Nlink == 0 {
 		return fuse.Status(unix.ESTALE)

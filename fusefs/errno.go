@@ -67,8 +67,8 @@ func (a *awayLog) tell(k objstore.Kind, now time.Time) (silent int, tell bool) {
 
 // status turns an error into what the kernel is told. What ends as EIO, or as EAGAIN or ESTALE in
 // its place, is logged with the operation and the inode, for the kernel's answer says
-// nothing.
-func (r *raw) status(op string, node uint64, err error) fuse.Status {
+// nothing. An outage can also end the caller; see endSession.
+func (r *raw) status(op string, in *fuse.InHeader, err error) fuse.Status {
 	if err == nil {
 		return fuse.OK
 	}
@@ -86,8 +86,11 @@ func (r *raw) status(op string, node uint64, err error) fuse.Status {
 	later := outage || k == objstore.NoKey && !errors.Is(err, objstore.ErrKeyDestroyed)
 	if errno == syscall.EIO {
 		if silent, tell := r.away.tell(k, time.Now()); tell {
-			r.log.Error("input/output error", "op", op, "inode", objstore.Ino(node).String(), "err", err, "suppressed", silent)
+			r.log.Error("input/output error", "op", op, "inode", objstore.Ino(in.NodeId).String(), "err", err, "suppressed", silent)
 		}
+	}
+	if k == objstore.Unavailable {
+		r.endSession(op, in)
 	}
 	if later {
 		// Postfix returns a message to its sender when it cannot be written for EIO, and keeps it

@@ -55,7 +55,7 @@ func TestStatus(t *testing.T) {
 		{"setlk", objstore.Fenced, syscall.ESTALE},
 		{"write", errors.New("unheard of"), syscall.EIO},
 	} {
-		if st := r.status(c.op, 7, c.err); st != fuse.Status(c.want) {
+		if st := r.status(c.op, &fuse.InHeader{NodeId: 7}, c.err); st != fuse.Status(c.want) {
 			t.Errorf("%s, %v: %v, not %v", c.op, c.err, st, c.want)
 		}
 	}

@@ -28,10 +28,16 @@ type fenceTable struct {
 	mu      sync.RWMutex // a leaf
 	tracked map[objstore.VolumeID]int
 	fenced  map[objstore.VolumeID][]*handle // a slice is replaced, never changed
+	users   map[volumeUser]int              // the number of tracked handles
+}
+
+type volumeUser struct {
+	thread uint32
+	vol    objstore.VolumeID
 }
 
 func newFenceTable() fenceTable {
-	return fenceTable{tracked: map[objstore.VolumeID]int{}, fenced: map[objstore.VolumeID][]*handle{}}
+	return fenceTable{tracked: map[objstore.VolumeID]int{}, fenced: map[objstore.VolumeID][]*handle{}, users: map[volumeUser]int{}}
 }
 
 // track attributes a handle to a thread's process. Only the first call for a handle counts.
@@ -43,11 +49,12 @@ func (t *fenceTable) track(h *handle, thread uint32) {
 	v := h.Ino().Volume()
 	t.mu.Lock()
 	t.tracked[v]++
+	h.thread = thread
+	t.countUser(h, 1)
 	t.mu.Unlock()
 	fence := func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		h.thread = thread
 		t.fenced[v] = append(slices.Clip(t.fenced[v]), h)
 	}
 	if h.failed {
@@ -55,6 +62,23 @@ func (t *fenceTable) track(h *handle, thread uint32) {
 	} else {
 		h.FenceOnRollback(fence)
 	}
+}
+
+// countUser needs mu.
+func (t *fenceTable) countUser(h *handle, n int) {
+	for _, u := range [...]volumeUser{{h.thread, h.Ino().Volume()}, {h.thread, objstore.RootVolume}} {
+		if t.users[u] += n; t.users[u] == 0 {
+			delete(t.users, u)
+		}
+	}
+}
+
+// uses reports whether a thread has a tracked handle in a volume. Every handle also counts for the
+// root volume, which has the path to its file.
+func (t *fenceTable) uses(thread uint32, v objstore.VolumeID) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.users[volumeUser{thread, v}] > 0
 }
 
 // in returns a volume's fenced handles, and whether it has any tracked ones.
@@ -88,6 +112,7 @@ func (t *fenceTable) released(h *handle) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.lift(h)
+	t.countUser(h, -1)
 	v := h.Ino().Volume()
 	if t.tracked[v]--; t.tracked[v] == 0 {
 		delete(t.tracked, v)
@@ -161,7 +186,20 @@ func (r *raw) fenceStatus(op string, in *fuse.InHeader, err error) fuse.Status {
 	if errors.Is(err, objstore.Fenced) || errors.Is(err, cachefs.ErrLost) {
 		r.kick(in)
 	}
-	return r.status(op, in.NodeId, err)
+	return r.status(op, in, err)
+}
+
+// endSession kicks a Dovecot session whose request has failed in an outage, if it has an index of
+// that account open. After a failed refresh of its folder, the session would acknowledge STORE and
+// MOVE without executing them.
+func (r *raw) endSession(op string, in *fuse.InHeader) {
+	switch op {
+	case "read", "write", "fsync", "flush":
+		return // perhaps only a message's data pool is unavailable, and Dovecot reports that
+	}
+	if r.fences.uses(in.Pid, objstore.Ino(in.NodeId).Volume()) && kick.IsSession(in.Pid) {
+		r.kick(in)
+	}
 }
 
 // readFenced handles a read that a fence has refused. Dovecot maps its indexes, and would die of

@@ -29,7 +29,7 @@ func (r *raw) openFlags(flags uint32, h *cachefs.Handle) (out uint32) {
 func (r *raw) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	h, err := r.fs.Open(r.ctx, objstore.Ino(in.NodeId))
 	if err != nil {
-		return r.status("open", in.NodeId, err)
+		return r.status("open", &in.InHeader, err)
 	}
 	r.writers.opened(in.Flags)
 	return r.opened(h, in.Pid, in.Flags, out)
@@ -71,7 +71,7 @@ func (r *raw) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut)
 func (r *raw) create(op string, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	// Dovecot would leave a lock file behind that it cannot write, and others would wait two minutes for it.
 	if err := r.kicked.Check(in.Pid, objstore.Ino(in.NodeId).Volume()); err != nil {
-		return r.status(op, in.NodeId, err)
+		return r.status(op, &in.InHeader, err)
 	}
 	if draining := r.writers.opened(in.Flags); draining {
 		r.writers.closed(in.Flags, false)
@@ -106,7 +106,7 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 		n, err = r.readFenced(in, buf, err)
 	}
 	if err != nil {
-		return nil, r.status("read", in.NodeId, err)
+		return nil, r.status("read", &in.InHeader, err)
 	}
 	if n < len(buf) { // the kernel takes this for the end of the file
 		h.file.size.endsAt(in.Offset + uint64(n))
@@ -177,7 +177,7 @@ func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	if err != nil {
 		r.closeFailed(&in.InHeader)
 	}
-	return r.status("flush", in.NodeId, err)
+	return r.status("flush", &in.InHeader, err)
 }
 
 // Fsync implements fuse.RawFileSystem.
@@ -211,7 +211,7 @@ func (r *raw) Lseek(_ <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut) fus
 	}
 	off, err := h.Seek(r.ctx, in.Offset, in.Whence == unix.SEEK_HOLE)
 	out.Offset = off
-	return r.status("lseek", in.NodeId, err)
+	return r.status("lseek", &in.InHeader, err)
 }
 
 // CopyFileRange implements fuse.RawFileSystem.
@@ -228,10 +228,10 @@ func (r *raw) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32
 	defer dst.endWrite()
 	ctx, err := r.guardData(in.Pid, dst.Ino())
 	if err != nil {
-		return 0, r.status("copy_file_range", in.NodeId, err)
+		return 0, r.status("copy_file_range", &in.InHeader, err)
 	}
 	n, err := src.CopyRange(ctx, dst.Handle, in.OffIn, in.OffOut, in.Len)
-	return uint32(n), r.status("copy_file_range", in.NodeId, err)
+	return uint32(n), r.status("copy_file_range", &in.InHeader, err)
 }
 
 // Fallocate implements fuse.RawFileSystem.
@@ -259,7 +259,7 @@ func (r *raw) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	}
 	ctx, err := r.guardData(in.Pid, h.Ino())
 	if err != nil {
-		return r.status("fallocate", in.NodeId, err)
+		return r.status("fallocate", &in.InHeader, err)
 	}
-	return r.status("fallocate", in.NodeId, h.Allocate(ctx, in.Offset, in.Length, mode))
+	return r.status("fallocate", &in.InHeader, h.Allocate(ctx, in.Offset, in.Length, mode))
 }

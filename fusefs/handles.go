@@ -27,7 +27,7 @@ type handle struct {
 	failed bool // an earlier process lost its data or its lock
 
 	tracked atomic.Bool // by the fenceTable
-	thread  uint32      // its user; set when the fenceTable lists it as fenced
+	thread  uint32      // its user; set when the fenceTable tracks it
 }
 
 func (h *handle) unusable() bool { return h.failed || h.Fenced() }

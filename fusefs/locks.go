@@ -157,7 +157,7 @@ func (r *raw) GetLk(_ <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Stat
 	}
 	a, err := h.Lock(r.ctx, lockRequest(locks.Test, in))
 	if err != nil {
-		return r.status("getlk", in.NodeId, err)
+		return r.status("getlk", &in.InHeader, err)
 	}
 	out.Lk = in.Lk
 	out.Lk.Typ = syscall.F_UNLCK
@@ -183,6 +183,7 @@ func (r *raw) waitForLock(ctx context.Context, cancel <-chan struct{}, in *fuse.
 func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in *fuse.LkIn) fuse.Status {
 	h, st := r.handles.get(in.Fh, unix.ESTALE)
 	if h == nil {
+		r.kick(&in.InHeader) // a worker crash has lost the file's lock or writes
 		return st
 	}
 	h.beginLock()
@@ -237,7 +238,7 @@ func (r *raw) unlock(h *handle, o locks.Owner) error {
 func (r *raw) unlockFailed(in *fuse.FlushIn) {
 	owner := locks.Owner{ID: in.LockOwner}
 	if h := r.handles.find(in.Fh); h != nil && h.Locked() {
-		r.status("flush", in.NodeId, r.unlock(h, owner))
+		r.status("flush", &in.InHeader, r.unlock(h, owner))
 	}
 	r.owners.flushed(in.NodeId, owner)
 }
@@ -251,7 +252,7 @@ func (r *raw) freeLocks(in *fuse.ReleaseIn, h *handle) {
 	}
 	for _, o := range owners {
 		if err := r.unlock(h, o); err != nil {
-			r.status("release", in.NodeId, err)
+			r.status("release", &in.InHeader, err)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func (t *Table) Kick(log *slog.Logger, pid uint32, vol objstore.VolumeID) (kille
 	}
 	p, _ := os.FindProcess(int(pid)) // never fails on Linux
 	t.add(user{pid, vol}, p)
-	log.Warn("a Dovecot process has lost a lock or a change, and may no longer change this account", "pid", pid, "program", caller.Comm, "volume", vol)
+	log.Warn("a Dovecot process has lost a lock, a change or access to its index, and may no longer change this account", "pid", pid, "program", caller.Comm, "volume", vol)
 	if caller.executable == "lmtp" && caller.actsForUser() {
 		go t.liftAfterMessage(log, user{pid, vol}, p, caller)
 	}

@@ -70,6 +70,12 @@ func (p *process) awaitsCommand() bool {
 // IsDovecot reports whether a process belongs to Dovecot.
 func IsDovecot(pid uint32) bool { return identify(pid) != nil }
 
+// IsSession reports whether Kick would kill a process.
+func IsSession(pid uint32) bool {
+	p := identify(pid)
+	return p != nil && p.isSession()
+}
+
 // HasNamed reports whether a process has chosen the name of a Maildir message. Dovecot's names have
 // the form SECONDS.M<microseconds>P<process>.HOST, with the ID from its own PID namespace.
 func HasNamed(pid uint32, name string) bool {
