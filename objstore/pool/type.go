@@ -97,6 +97,15 @@ func StatusError(status int, header http.Header, err error) error {
 	return fmt.Errorf("%w: %w", objstore.Unavailable, err)
 }
 
+// ResponseError is StatusError, but takes status 404 for a missing object only if the provider has
+// said so in its own protocol. A proxy without a route sends that status too.
+func ResponseError(status int, header http.Header, saysMissing bool, err error) error {
+	if status == http.StatusNotFound && !saysMissing {
+		return fmt.Errorf("%w: status 404 without the provider's error code; check the endpoint and any proxy: %w", objstore.Unavailable, err)
+	}
+	return StatusError(status, header, err)
+}
+
 // maxRetryAfter is as long as a store is believed that it wants no requests: longer
 // than one who waits for it, shorter than what a wrong clock could say.
 const maxRetryAfter = 5 * time.Minute

@@ -122,10 +122,11 @@ func (s *Store) fail(what, name string, err error) error {
 		return fmt.Errorf("%s %s: %w: %w", what, name, objstore.Unavailable, pool.Discreet(err))
 	}
 	said := fmt.Errorf("status %d, %s", answer.StatusCode, answer.ErrorCode)
-	if answer.RawResponse == nil { // of one blob of many
-		return fmt.Errorf("%s %s: %w", what, name, pool.StatusError(answer.StatusCode, nil, said))
+	var header http.Header
+	if answer.RawResponse != nil { // one blob of many has none
+		header = answer.RawResponse.Header
 	}
-	return fmt.Errorf("%s %s: %w", what, name, pool.StatusError(answer.StatusCode, answer.RawResponse.Header, said))
+	return fmt.Errorf("%s %s: %w", what, name, pool.ResponseError(answer.StatusCode, header, bloberror.HasCode(err, bloberror.BlobNotFound), said))
 }
 
 // Put implements pool.Store.

@@ -56,7 +56,7 @@ func (t *tokens) get(ctx context.Context) (string, error) {
 	case res.StatusCode == http.StatusBadRequest: // the refresh token or the app are not known
 		return "", fmt.Errorf("get an access token: %w: %s", objstore.NotPermitted, res.Status)
 	case res.StatusCode != http.StatusOK:
-		return "", fmt.Errorf("get an access token: %w", pool.StatusError(res.StatusCode, res.Header, errors.New(res.Status)))
+		return "", fmt.Errorf("get an access token: %w", pool.ResponseError(res.StatusCode, res.Header, false, errors.New(res.Status)))
 	}
 	var answer struct {
 		Token string `json:"access_token"`

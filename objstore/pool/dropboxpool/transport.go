@@ -61,11 +61,11 @@ func failed(res *http.Response, said []byte) error {
 		Summary string `json:"error_summary"`
 	}
 	if err := json.Unmarshal(said, &answer); err != nil || answer.Summary == "" {
-		return pool.StatusError(res.StatusCode, res.Header, errors.New(res.Status))
+		return pool.ResponseError(res.StatusCode, res.Header, false, errors.New(res.Status))
 	}
 	err := fmt.Errorf("status %d, %q", res.StatusCode, answer.Summary)
 	if res.StatusCode != http.StatusConflict {
-		return pool.StatusError(res.StatusCode, res.Header, err)
+		return pool.ResponseError(res.StatusCode, res.Header, false, err)
 	}
 	switch has := func(part string) bool { return strings.Contains(answer.Summary, part) }; {
 	case has("not_found"), has("not_file"):

@@ -143,7 +143,9 @@ func (s *Store) fail(what, name string, err error) error {
 	case code == "RequestTimeTooSkewed": // the SDK has the time from the answer now
 		err = fmt.Errorf("%w: this host's clock is wrong: %w", objstore.Unavailable, err)
 	case errors.As(err, &answer) && answer.HTTPResponse() != nil:
-		err = pool.StatusError(answer.HTTPStatusCode(), answer.HTTPResponse().Header, err)
+		// Without an error document, the SDK derives the code NotFound from the status.
+		missing := strings.HasPrefix(code, "NoSuch") || strings.HasPrefix(code, "ObjectLockConfigurationNotFound")
+		err = pool.ResponseError(answer.HTTPStatusCode(), answer.HTTPResponse().Header, missing, err)
 	default:
 		err = fmt.Errorf("%w: %w", objstore.Unavailable, err)
 	}

@@ -92,7 +92,7 @@ func (n noting) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // request makes one request, and gives an error its kind.
-func request(ctx context.Context, what, name string, fn func(ctx context.Context) error) error {
+func (s *Store) request(ctx context.Context, what, name string, fn func(ctx context.Context) error) error {
 	var header http.Header
 	err := fn(context.WithValue(ctx, noteKey{}, &header))
 	var answer *swift.Error
@@ -105,18 +105,28 @@ func request(ctx context.Context, what, name string, fn func(ctx context.Context
 	case errors.As(err, &answer) && answer.StatusCode == rateLimited:
 		err = &pool.Throttled{After: pool.RetryAfter(header), Err: err}
 	case errors.As(err, &answer):
-		err = pool.StatusError(answer.StatusCode, header, err)
+		missing := answer.StatusCode == http.StatusNotFound && s.isFromSwift(ctx, header)
+		err = pool.ResponseError(answer.StatusCode, header, missing, err)
 	default:
 		err = fmt.Errorf("%w: %w", objstore.Unavailable, pool.Discreet(err))
 	}
 	return fmt.Errorf("%s %s: %w", what, name, err)
 }
 
+// isFromSwift reports whether Swift itself has sent a response, which has no error code.
+func (s *Store) isFromSwift(ctx context.Context, header http.Header) bool {
+	if header.Get("X-Trans-Id") != "" {
+		return true
+	}
+	_, _, err := s.conn.Account(ctx) // a proxy may remove that header
+	return err == nil
+}
+
 // Put implements pool.Store.
 func (s *Store) Put(ctx context.Context, name string, data []byte) error {
 	sum := md5.Sum(data)
 	length := swift.Headers{"Content-Length": strconv.Itoa(len(data))}
-	return request(ctx, "put", name, func(ctx context.Context) error {
+	return s.request(ctx, "put", name, func(ctx context.Context) error {
 		h, err := s.conn.ObjectPut(ctx, s.container, s.prefix+name, bytes.NewReader(data), true, hex.EncodeToString(sum[:]), "application/octet-stream", length)
 		if err == nil {
 			s.Uploaded(h["X-Object-Version-Id"])
@@ -131,7 +141,7 @@ func (s *Store) Get(ctx context.Context, name string, off int64, p []byte) error
 	if !pool.IsBody(name) {
 		part[newest] = "true"
 	}
-	return request(ctx, "get", name, func(ctx context.Context) error {
+	return s.request(ctx, "get", name, func(ctx context.Context) error {
 		f, _, err := s.conn.ObjectOpen(ctx, s.container, s.prefix+name, false, part)
 		if err != nil {
 			return err
@@ -165,7 +175,7 @@ func (s *Store) deleteBatch(ctx context.Context, names []string) error {
 		full[i] = s.prefix + name
 	}
 	bulk := true
-	err := request(ctx, "delete", plural.Count(len(names), "object", "objects"), func(ctx context.Context) error {
+	err := s.request(ctx, "delete", plural.Count(len(names), "object", "objects"), func(ctx context.Context) error {
 		out, err := s.conn.BulkDelete(ctx, s.container, full)
 		var answer *swift.Error
 		if errors.As(err, &answer) && (answer.StatusCode == http.StatusForbidden || answer.StatusCode == http.StatusMethodNotAllowed || answer.StatusCode == http.StatusNotImplemented) {
@@ -186,14 +196,14 @@ func (s *Store) deleteBatch(ctx context.Context, names []string) error {
 		return err
 	}
 	return pool.DeleteEach(ctx, full, func(ctx context.Context, name string) error {
-		return request(ctx, "delete", name, func(ctx context.Context) error { return s.conn.ObjectDelete(ctx, s.container, name) })
+		return s.request(ctx, "delete", name, func(ctx context.Context) error { return s.conn.ObjectDelete(ctx, s.container, name) })
 	})
 }
 
 // List implements pool.Store.
 func (s *Store) List(ctx context.Context, from string) (list []pool.Object, next string, err error) {
 	var page []swift.Object
-	err = request(ctx, "list", s.container, func(ctx context.Context) (err error) {
+	err = s.request(ctx, "list", s.container, func(ctx context.Context) (err error) {
 		page, err = s.conn.Objects(ctx, s.container, &swift.ObjectsOpts{Limit: listPage, Prefix: s.prefix, Marker: from, Headers: swift.Headers{newest: "true"}})
 		return err
 	})

@@ -101,6 +101,7 @@ func TestAnswers(t *testing.T) {
 			return
 		}
 		w.Header().Set("Retry-After", "7")
+		w.Header().Set("X-Trans-Id", "tx1")
 		w.WriteHeader(status)
 	}))
 	defer srv.Close()
