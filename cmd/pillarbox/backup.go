@@ -148,7 +148,7 @@ func runBackup(c *cli.Context) error {
 	text := fmt.Sprintf("backup %s: %s, of which %s is new\n", formatTime(r.Time), formatSize(r.Bytes), formatSize(r.Added))
 	text += verificationText(r.Verification)
 	if opt.Retention > 0 {
-		text += prunedText(r.Pruned, r.PrunedBytes, r.Held)
+		text += prunedText(r.Pruned, r.PrunedBytes, r.Held, r.LastCopies)
 	}
 	if text += objectLockText(r.Locks); r.Locks.Warning != "" {
 		err = errors.Join(err, warn(c.App.ErrWriter, terminal.Escape(r.Locks.Warning)))
@@ -164,10 +164,13 @@ func runBackup(c *cli.Context) error {
 
 func formatSize(n int64) string { return humanize.IBytes(uint64(n)) }
 
-func prunedText(backups int, bytes int64, held int) string {
+func prunedText(backups int, bytes int64, held, lastCopies int) string {
 	text := fmt.Sprintf("pruned %s, %s\n", plural.Count(backups, "backup", "backups"), formatSize(bytes))
 	if held > 0 {
 		text += fmt.Sprintf("kept %d more: the longest interval between backups does not count as age, in case the clock jumped\n", held)
+	}
+	if lastCopies > 0 {
+		text += fmt.Sprintf("kept %d more, because later backups are incomplete; see 'pillarbox backup ls'\n", lastCopies)
 	}
 	return text
 }
@@ -212,5 +215,5 @@ func pruneBackups(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return showText(c, p, prunedText(p.Backups, p.Bytes, p.Held))
+	return showText(c, p, prunedText(p.Backups, p.Bytes, p.Held, p.LastCopies))
 }

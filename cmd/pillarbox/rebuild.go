@@ -24,8 +24,8 @@ func rebuildCommand() *cli.Command {
 			"are missing there, while the mail server runs. It replaces nothing, so you can repeat it. With PATH, --from and " +
 			"--key-file default to this host's backup settings.\n\n" +
 			"Without PATH, it restores a whole store or a copy of one account. DIR must be empty or hold an interrupted restore, which then resumes. Afterwards, run " +
-			"'pillarbox up' with the usual options. Restoring the store from shipped data fences the old host: it stops if it " +
-			"is running and cannot serve the store again. Restoring a backup does not affect the live store. " +
+			"'pillarbox up' with the usual options. Restoring the store from shipped data takes the pool from the old store for good, " +
+			"and is refused while that store is running. For a drill, add --copy. Restoring a backup does not affect the live store. " +
 			"Nor does a restore into a cluster, unless you add --take-over. It also continues where it was interrupted.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "from", Usage: "pool configuration `FILE`, as passed to --pool, or the location of backups"},
@@ -36,6 +36,8 @@ func rebuildCommand() *cli.Command {
 			&cli.StringFlag{Name: "data", Usage: "data `DIR` to create"},
 			&cli.StringFlag{Name: "conf", Usage: "restore into the new, empty cluster whose admin credentials are in `DIR` (instead of --data)"},
 			&cli.BoolFlag{Name: "take-over", Usage: "with --conf and shipped data: leave the bodies in their external pools, give those pools to the cluster, and fence the old store for good"},
+			&cli.BoolFlag{Name: "copy", Usage: "with --data and shipped data: download all mail into an independent store, and change nothing in the pool"},
+			&cli.BoolFlag{Name: "force", Usage: "take the pool over without checking that the old store has stopped"},
 			mapPoolFlag(),
 			&cli.StringSliceFlag{Name: "new-pool", Usage: "with --conf: the new, empty location of an external pool, as `NAME=FILE`"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "with PATH: list the missing messages; otherwise check the keys, metadata and every body that a restore needs, without fencing the old host (instead of --data)"},
@@ -52,6 +54,8 @@ func rebuildCommand() *cli.Command {
 			switch account, data, dry := c.String("account") != "", c.String("data") != "", c.Bool("dry-run"); {
 			case c.IsSet("all-files") || c.IsSet("dovecot-conf"):
 				return usageError("--all-files and --dovecot-conf need PATH")
+			case c.Bool("copy") && !data:
+				return usageError("--copy needs --data")
 			case account != (c.String("to") != ""):
 				return usageError("--account PATH and --to DIR must be used together")
 			case c.String("conf") != "":
@@ -79,7 +83,7 @@ func restoreOptions(c *cli.Context) (restore.Options, error) {
 	}
 	opt := restore.Options{
 		KeyFile: c.String("key-file"), Dir: store.Data, Account: c.String("account"), Pools: store.Stack.Pools,
-		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Log: warningLog(c),
+		Backup: c.String("backup"), AllowStale: c.Bool("allow-stale"), Copy: c.Bool("copy"), Force: c.Bool("force"), Log: warningLog(c),
 	}
 	if opt.From, err = sourceLocation(c); err != nil {
 		return opt, err
@@ -132,7 +136,7 @@ func runRebuild(c *cli.Context) error {
 	if opt.Cluster != nil || opt.Dir != "" {
 		text += skipUIDsAdvice(began)
 	}
-	if newStore := opt.Cluster != nil || opt.Dir != "" && r.Pool == ""; newStore {
+	if newStore := opt.Cluster != nil || opt.Copy || opt.Dir != "" && r.Pool == ""; newStore {
 		text += "The original's backup location refuses this store. If the original is gone, run the backup once with --adopt.\n"
 	}
 	return errors.Join(rebuiltError(opt, r), showText(c, r, text))
@@ -223,7 +227,7 @@ func rebuiltText(opt restore.Options, r restore.Result) string {
 			state = "readable but may be stale"
 		}
 		return text + fmt.Sprintf("store %s of host %s: the shipped data is %s, %s\n", r.FSID, r.Host, state, size)
-	case backup:
+	case backup || opt.Copy:
 		return text + fmt.Sprintf("restored store %s as a new store in %s: %s, all on the local disk.\n%s ... MOUNTPOINT\n", r.FSID, opt.Dir, size, up)
 	}
 	return text + fmt.Sprintf("restored store %s in %s: %s of metadata and small bodies; bodies in external pools stay there.\n%s --pool %s=%s ... MOUNTPOINT\n",

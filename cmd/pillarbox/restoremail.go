@@ -23,7 +23,7 @@ import (
 
 // restoreMail is 'restore PATH'.
 func restoreMail(c *cli.Context, args []string) error {
-	for _, name := range []string{"data", "conf", "map-pool", "new-pool", "take-over"} {
+	for _, name := range []string{"data", "conf", "map-pool", "new-pool", "take-over", "copy", "force"} {
 		if c.IsSet(name) {
 			return usageError("--%s is for restoring a whole store, and cannot be combined with PATH", name)
 		}

@@ -72,6 +72,7 @@ type BackupReport struct {
 	Pruned      int   `json:"pruned,omitempty"` // backups
 	PrunedBytes int64 `json:"pruned_bytes,omitempty"`
 	Held        int   `json:"held,omitempty"` // see ship.Pruned
+	LastCopies  int   `json:"last_copies,omitempty"`
 
 	Pending *objstore.Shortening `json:"pending_retention,omitempty"`
 

@@ -12,6 +12,7 @@ import (
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/accountkeys"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/wait"
 	"pillarbox/internal/health"
@@ -147,7 +148,7 @@ func runShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		}
 	}()
 	s.mirror = mirror.New(s.osd, offsite.NewSource(s.cluster.Conns, cm), opt.Log)
-	if err := s.mirror.CheckHistory(dir.File(bookmarksFile)); err != nil {
+	if err := s.mirror.CheckHistory(dir.File(bookmarksFile), s.ship.Continues()); err != nil {
 		return err
 	}
 	backend := s.cluster.Backend()
@@ -193,7 +194,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	if s.ship.Unshipped() {
 		begin = s.mirror.Seed
 	}
-	if err := begin(ctx); err != nil {
+	if err := s.ship.WhileStarting(ctx, s.open, begin); err != nil {
 		return err
 	}
 	err = s.ship.Start(ctx, shipping.Source{
@@ -279,7 +280,7 @@ func (s *shipper) deleteFreed(ctx context.Context) {
 			}
 			stores[p.ID] = s.ship.Guard(store)
 		}
-		return stores[p.ID].Delete(ctx, names)
+		return discard.FreedBodies.Remove(ctx, stores[p.ID], names)
 	}
 	for range wait.Ticks(ctx, deleteInterval) {
 		if err := s.mirror.Empty(ctx, remove); err != nil && ctx.Err() == nil {

@@ -20,7 +20,7 @@ const shipperAttr = "pillarbox.ship.active"
 const shipperRecordInterval = time.Minute
 
 // shipperRecord is written by the active one of several shippers, and is shipped like any change.
-// A successor has no bookmarks, so it detects a cluster that went back in time by this record.
+// It lets a successor detect a cluster that went back in time if either shipper runs release 0.5.
 type shipperRecord struct {
 	FSID  string `json:"fsid"`
 	Owner string `json:"owner"` // ship.Mark.ID

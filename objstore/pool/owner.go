@@ -35,25 +35,29 @@ func (o *owned) claim(ctx context.Context) error {
 		return nil
 	}
 	for range 2 { // what was put is read again, for another may have come at the same time
-		there := make([]byte, len(o.mark))
-		err := o.Store.Get(ctx, OwnerName, 0, there)
-		switch {
-		case errors.Is(err, objstore.NotFound):
-			if err := o.Store.Put(ctx, OwnerName, o.mark); err != nil {
-				return fmt.Errorf("write the pool's owner marker: %w", err)
-			}
-			continue
-		case errors.Is(err, objstore.Corrupt): // the marker is shorter, so nothing was read
-			return fmt.Errorf("the location belongs to another store or to another use of this one: object %s does not say %q; configure a different prefix: %w", OwnerName, o.mark, objstore.NotPermitted)
-		case err == nil && string(there) != string(o.mark):
-			return fmt.Errorf("the location belongs to another store according to object %s (%q; this store is %q); configure a different prefix, or, if that store is lost, restore it with 'pillarbox restore': %w", OwnerName, there, o.mark, objstore.NotPermitted)
-		case err != nil:
-			return fmt.Errorf("read the pool's owner marker: %w", err)
+		if err := o.checkMarker(ctx); !errors.Is(err, objstore.NotFound) {
+			o.sure.CompareAndSwap(false, err == nil)
+			return err
 		}
-		o.sure.Store(true)
-		return nil
+		if err := o.Store.Put(ctx, OwnerName, o.mark); err != nil {
+			return fmt.Errorf("write the pool's owner marker: %w", err)
+		}
 	}
 	return fmt.Errorf("the owner marker is missing after upload: %w", objstore.Unavailable)
+}
+
+// checkMarker fails with NotFound without a marker, and with NotPermitted for that of another store.
+func (o *owned) checkMarker(ctx context.Context) error {
+	there := make([]byte, len(o.mark))
+	switch err := o.Store.Get(ctx, OwnerName, 0, there); {
+	case errors.Is(err, objstore.Corrupt): // the marker is shorter, so nothing was read
+		return fmt.Errorf("the location belongs to another store or to another use of this one: object %s does not say %q; configure a different prefix: %w", OwnerName, o.mark, objstore.NotPermitted)
+	case err == nil && string(there) != string(o.mark):
+		return fmt.Errorf("the location belongs to another store according to object %s (%q; this store is %q); configure a different prefix, or, if that store is lost, restore it with 'pillarbox restore': %w", OwnerName, there, o.mark, objstore.NotPermitted)
+	case err != nil:
+		return fmt.Errorf("read the pool's owner marker: %w", err)
+	}
+	return nil
 }
 
 // Put implements Store.
@@ -72,9 +76,15 @@ func (o *owned) Create(ctx context.Context, name string, data []byte) error {
 	return o.Store.Create(ctx, name, data)
 }
 
-// Delete implements Store.
+// Delete implements Store. It reads the marker each time, because a restore may have taken the place over.
 func (o *owned) Delete(ctx context.Context, names []string) error {
-	if err := o.claim(ctx); err != nil {
+	check := o.claim
+	if o.sure.Load() {
+		check = o.checkMarker
+	}
+	if err := check(ctx); errors.Is(err, objstore.NotFound) {
+		return fmt.Errorf("nothing was deleted, because the owner marker %s is missing: %w", OwnerName, objstore.Unavailable)
+	} else if err != nil {
 		return err
 	}
 	return o.Store.Delete(ctx, names)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"pillarbox/internal/core/bodycopy"
+	"pillarbox/internal/core/discard"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/seal"
@@ -107,7 +108,7 @@ func writeBackup(ctx context.Context, read chunkReader, opt BackupOptions, fill 
 			switch b, err = w.write(ctx, l, fill); {
 			case err == nil:
 				todo.sweep = todo.sweep || w.orphans
-				if err := opt.Store.Delete(ctx, todo.doneByBackup()); err != nil {
+				if err := discard.Markers.Remove(ctx, opt.Store, todo.doneByBackup()); err != nil {
 					opt.Log.Warn("the backup is complete, but the next one may repeat some checks", "err", err)
 				}
 				return nil

@@ -142,6 +142,7 @@ func (c *clusterWriter) Put(ctx context.Context, id objstore.VolumeID, stamp vol
 	delete(c.tried, id)
 	c.done[id] = entry
 	all.Parts, all.Bytes, all.Unreadable = append(all.Parts, w.backup.Parts...), all.Bytes+w.backup.Bytes, all.Unreadable+w.backup.Unreadable
+	all.UnreadableSum += w.backup.UnreadableSum
 	maps.Copy(c.w.copied, w.copied)
 	return c.journal.add(entry)
 }

@@ -104,14 +104,3 @@ func (c *clusterWriter) carryOver(ctx context.Context, base *Backup, volumes []o
 		}
 	})
 }
-
-// keepWhole lowers a count of expired backups until the oldest one that stays has read every
-// group. A backup that has skipped a group lacks its removed accounts, and perhaps others.
-func (bs *Backups) keepWhole(ctx context.Context, times []time.Time, expired int) int {
-	for ; expired > 0; expired-- {
-		if b, err := bs.Get(ctx, times[expired]); err == nil && len(b.Groups.Skipped) == 0 {
-			break
-		}
-	}
-	return expired
-}

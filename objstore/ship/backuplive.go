@@ -62,6 +62,7 @@ func (w *backupWriter) advance(ctx context.Context, lacking []objstore.ChunkID, 
 		if len(failed) == 0 {
 			for id, cause := range damaged {
 				w.opt.Log.Error("an unreadable chunk is missing from the backup", "chunk", id.String(), "err", cause)
+				w.backup.UnreadableSum += unreadableSum(id)
 			}
 			w.backup.Unreadable = len(damaged)
 			return nil

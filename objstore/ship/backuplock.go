@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
@@ -51,7 +52,7 @@ func withLock(ctx context.Context, store pool.Store, writer string, fn func(*loc
 		renewer.Wait()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closingTime)
 		defer cancel()
-		_ = store.Delete(ctx, []string{l.name}) // otherwise it expires
+		_ = discard.Markers.Remove(ctx, store, []string{l.name}) // otherwise it expires
 	}()
 	if err := l.alone(ctx); err != nil {
 		return err
@@ -105,5 +106,5 @@ func (l *lock) alone(ctx context.Context) error {
 			return fmt.Errorf("%w; if it has crashed, its lock expires in %v", ErrLocked, (lockExpiry - age).Round(time.Second))
 		}
 	}
-	return l.store.Delete(ctx, expired)
+	return discard.Markers.Remove(ctx, l.store, expired)
 }

@@ -54,6 +54,9 @@ type Backup struct {
 	Bytes      int64 `json:"bytes"`      // of all its objects
 	Added      int64 `json:"added"`      // bytes that were uploaded for it
 	Unreadable int   `json:"unreadable"` // chunks that were damaged in the store
+
+	// UnreadableSum is the sum of a hash of each of those chunks. Older releases leave it 0.
+	UnreadableSum uint64 `json:"unreadable_sum,omitempty,string"`
 }
 
 func backupName(t time.Time) string { return fmt.Sprintf(backupPrefix+"%016x", t.UnixNano()) }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/wait"
 )
 
@@ -198,5 +199,5 @@ func (s *Shipper) dropPicture(ctx context.Context, p *picture) error {
 	if errors.Is(p.err, errEarly) {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("make a checkpoint: %w", p.err), s.opt.Store.Delete(ctx, p.unnoted))
+	return errors.Join(fmt.Errorf("make a checkpoint: %w", p.err), discard.ReplacedLog.Remove(ctx, s.opt.Store, p.unnoted))
 }

@@ -255,7 +255,7 @@ func (s *Shipper) same(r *record, name string, at Position) error {
 
 // ErrAhead stops log shipping for a store that has gone back in time, or has a clone.
 var ErrAhead = fmt.Errorf("log shipping is disabled: the external pool is newer than this store or has diverged from it; the store is an old copy, or a copy of it was started elsewhere; "+
-	"ship to a new pool, and get the newer mail with 'pillarbox restore' and 'pillarbox rescue': %w", objstore.Exist)
+	"ship to a new pool, and get the newer mail with 'pillarbox restore --copy' and 'pillarbox rescue': %w", objstore.Exist)
 
 func (s *Shipper) behind() error {
 	if st := s.opt.State; !st.Forked {

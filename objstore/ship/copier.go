@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pillarbox/internal/core/bodycopy"
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
@@ -169,7 +170,7 @@ func (c *copier) delete(ctx context.Context, chunks wanted) error {
 	for id := range chunks {
 		names = append(names, copyName(id))
 	}
-	if err := c.store.Delete(ctx, names); err != nil {
+	if err := discard.FreedCopies.Remove(ctx, c.store, names); err != nil {
 		return fmt.Errorf("delete the copies of %s: %w", plural.Count(len(names), "body", "bodies"), err)
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/discard"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -225,7 +226,7 @@ func (s *Shipper) remove(ctx context.Context, span Span, forks []Fork) error {
 			}
 		}
 	}
-	return s.opt.Store.Delete(ctx, span.names())
+	return discard.ReplacedLog.Remove(ctx, s.opt.Store, span.names())
 }
 
 // At makes Read and TakeOver use the state of an earlier time. It fails with

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
@@ -21,7 +22,7 @@ const (
 	trustedInterval = time.Hour
 )
 
-// ErrIncomplete means that a prune has succeeded, but has found that the newest backup lacks objects.
+// ErrIncomplete means that a prune has deleted nothing, because the newest backup lacks objects.
 var ErrIncomplete = errors.New("the newest backup is incomplete")
 
 func isBackupObject(name string) bool {
@@ -34,6 +35,8 @@ type Pruned struct {
 	Bytes   int64 `json:"bytes"`
 	// Held counts the expired backups that stay, because a wrong clock could explain their age.
 	Held int `json:"held,omitempty"`
+	// LastCopies counts the expired backups that stay, because later ones are incomplete.
+	LastCopies int `json:"last_copies,omitempty"`
 }
 
 // expiredBackups counts the first backups that no time within the retention needs, and
@@ -63,7 +66,7 @@ func expiredBackups(times []time.Time, now time.Time, retention time.Duration) (
 // objects of interrupted backups. The newest backup always stays. For writer, see
 // BackupOptions.
 //
-// Prune lists the whole location. If the newest backup lacks objects, it finishes,
+// Prune lists the whole location. If the newest backup lacks objects, it deletes nothing,
 // requests a repair and fails with ErrIncomplete.
 func (bs *Backups) Prune(ctx context.Context, retention time.Duration, writer string) (Pruned, error) {
 	return bs.prune(ctx, retention, writer, true)
@@ -85,19 +88,25 @@ func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer st
 		if err != nil {
 			return err
 		}
-		expired, held := expiredBackups(times, time.Now(), retention)
-		expired = bs.keepWhole(ctx, times, expired)
+		old, held := expiredBackups(times, time.Now(), retention)
+		expired, kept, err := bs.replaced(ctx, times, old)
+		if err != nil {
+			return err
+		}
+		if len(todo.repairs) > 0 { // a backup is damaged, and the next one has yet to repair it
+			expired, kept = nil, times
+		}
 		var unused inventory
 		var missing []string
 		if sweep = sweep || todo.sweep; !sweep {
-			unused, err = bs.objectsOnlyOf(ctx, times[:expired], times[expired:])
+			unused, err = bs.objectsOnlyOf(ctx, expired, kept)
 			if err == nil && len(unused) > 0 {
 				err = touch(ctx, bs.store, sweepName)
 			}
 			sweep = err != nil // it needs neither the expired backups nor free space
 		}
 		if sweep {
-			if unused, missing, err = bs.objectsBesides(ctx, times, expired); err != nil {
+			if unused, missing, err = bs.objectsBesides(ctx, times, kept); err != nil {
 				if len(missing) > 0 { // an index of the newest backup, perhaps
 					err = errors.Join(err, bs.RequestRepair(ctx, nil))
 				}
@@ -107,11 +116,14 @@ func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer st
 		if err := bs.checkListed(ctx, times); err != nil && len(unused) > 0 {
 			return err
 		}
+		if err := bs.reportMissing(ctx, missing); err != nil {
+			return err
+		}
 		if p.Bytes, err = bs.deleteObjects(ctx, l, unused); err != nil {
 			return err
 		}
-		p.Backups, p.Held = expired, held
-		return bs.reportMissing(ctx, missing)
+		p.Backups, p.Held, p.LastCopies = len(expired), held, old-len(expired)
+		return nil
 	})
 	return p, err
 }
@@ -129,9 +141,9 @@ func (bs *Backups) visitKept(ctx context.Context, t time.Time, w *walker) error 
 	return nil
 }
 
-// objectsBesides lists the objects that no backup after the expired ones needs, and those
+// objectsBesides lists the objects that no kept backup needs, and those
 // that the last backup needs and the listing lacks.
-func (bs *Backups) objectsBesides(ctx context.Context, times []time.Time, expired int) (unused inventory, missing []string, err error) {
+func (bs *Backups) objectsBesides(ctx context.Context, times, kept []time.Time) (unused inventory, missing []string, err error) {
 	if unused, err = listObjects(ctx, bs.store); err != nil {
 		return nil, nil, err
 	}
@@ -146,7 +158,7 @@ func (bs *Backups) objectsBesides(ctx context.Context, times []time.Time, expire
 		}
 		unused[o.Name] = needed
 	}}
-	for _, t := range slices.Backward(times[expired:]) {
+	for _, t := range slices.Backward(kept) {
 		if err := bs.visitKept(ctx, t, w); err != nil {
 			return nil, missing, err
 		}
@@ -211,7 +223,7 @@ func (bs *Backups) deleteObjects(ctx context.Context, l *lock, unused inventory)
 		if err := l.check(); err != nil {
 			return 0, err
 		}
-		if err := bs.store.Delete(ctx, names); err != nil {
+		if err := discard.ExpiredBackups.Remove(ctx, bs.store, names); err != nil {
 			return 0, fmt.Errorf("delete expired objects: %w", err)
 		}
 	}

@@ -388,6 +388,8 @@ func (s *Shipper) loop(ctx context.Context) {
 	connected := false
 	upkeep, endUpkeep := context.WithCancel(ctx)
 	defer endUpkeep()
+	epoch := s.opt.State.Epoch
+	s.wg.Go(func() { AnswerProbes(upkeep, s.opt.Store, epoch, s.log) })
 	startUpkeep := sync.OnceFunc(func() { s.startUpkeep(upkeep) })
 	tried := sync.OnceFunc(func() { close(s.tried) })
 	defer tried()
@@ -486,7 +488,7 @@ func (s *Shipper) once(ctx context.Context, last bool) error {
 		return nil
 	}
 	s.checked = time.Now()
-	if n := s.Stats().Objects; n != s.counted { // an idle store costs no requests
+	if n := s.Stats().Objects; n != s.counted { // an idle store needs no check
 		if err := cmp.Or(s.alone(ctx), s.checkMark(ctx)); err != nil {
 			return err
 		}

@@ -134,7 +134,7 @@ func (p *pairs) restoreAll() {
 func (p *pairs) restoreFrom(name, from, objects string, pool ...string) {
 	c := smallCluster(p.t, 1)
 	command := func(sink ...string) []string {
-		return append(p.with("restore", "--from", from, "--format", "json"), sink...)
+		return append(p.with("restore", "--force", "--from", from, "--format", "json"), sink...)
 	}
 	dryRun, intoDir := command("--dry-run"), command("--data", p.path(name+".node"))
 	account := command("--account", sealedAccount, "--to", p.path(name+".account"))

@@ -44,7 +44,7 @@ func TestTakeOverIntoCluster(t *testing.T) {
 	harness.Long(t)
 	r := newRestoreTest(bareCluster(t))
 	files, node := r.nodeInBucket()
-	bodies, restore := r.externalBodies(), r.with("restore", "--from", r.path("cloud.json"))
+	bodies, restore := r.externalBodies(), r.with("restore", "--force", "--from", r.path("cloud.json"))
 	takeOver := slices.Concat(restore, []string{"--take-over"})
 	c := smallCluster(t, 1)
 	c.wantRefusal("add --take-over", restore...)
@@ -106,7 +106,8 @@ func TestTakeOverFencesCluster(t *testing.T) {
 	shipper := r.startCandidate(r.cluster, "copy")
 	r.shippedUntil(r.path("copy"), time.Now())
 	c := smallCluster(t, 1)
-	c.asAdmin(r.with("restore", "--take-over", "--from", r.path("cloud.json"))...)
+	c.wantRefusal("still running", r.with("restore", "--take-over", "--from", r.path("cloud.json"))...)
+	c.asAdmin(r.with("restore", "--take-over", "--force", "--from", r.path("cloud.json"))...)
 
 	attempts := 0
 	deliver := func() error {
@@ -174,7 +175,7 @@ func TestUpgradeTakeOver(t *testing.T) {
 
 // failTakeOver runs a takeover whose last upload, that of the manifest, is refused.
 func (r *restoreTest) failTakeOver(c *cluster) {
-	c.wantRefusal("/manifest", r.with("restore", "--take-over", "--from", r.poolWithoutManifests())...)
+	c.wantRefusal("/manifest", r.with("restore", "--take-over", "--force", "--from", r.poolWithoutManifests())...)
 }
 
 // poolWithoutManifests returns a pool file for the bucket behind a proxy that refuses to store manifests.
@@ -243,7 +244,7 @@ func TestShipperFailover(t *testing.T) {
 	r.awaitUp()
 	r.startCandidate(r.cluster, "c")
 	r.awaitHealthDetail("the cluster has lost shipped changes")
-	r.run(r.with("restore", "--from", r.path("cloud.json"), "--data", r.path("rebuilt"))...)
+	r.run(r.with("restore", "--from", r.path("cloud.json"), "--force", "--data", r.path("rebuilt"))...)
 	point, _ = r.up("rebuilt", r.pool...)
 	r.sameText(point, files)
 }

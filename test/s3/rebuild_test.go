@@ -63,7 +63,7 @@ func (b *burning) run(args ...string) string {
 }
 
 func (b *burning) rebuild(data string) (string, error) {
-	return b.try("rebuild", "--from", b.config, "--key-file", b.keys, "--data", data)
+	return b.try("rebuild", "--force", "--from", b.config, "--key-file", b.keys, "--data", data)
 }
 
 func (b *burning) must(err error) {

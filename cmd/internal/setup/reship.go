@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/wait"
 	"pillarbox/internal/daemon"
@@ -99,7 +100,7 @@ func (m *machine) discardShipped(ctx context.Context) error {
 		return fmt.Errorf("list the shipped log: %w", err)
 	}
 	for batch := range slices.Chunk(names, deleteBatch) {
-		if err := meta.Delete(ctx, batch); err != nil {
+		if err := discard.LostLog.Remove(ctx, meta, batch); err != nil {
 			return err
 		}
 	}

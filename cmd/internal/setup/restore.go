@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"pillarbox/internal/core/plural"
-	"pillarbox/internal/core/wait"
 	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/offsite/site"
@@ -21,12 +20,6 @@ import (
 
 // RestoreFile exists during a restore, which may be interrupted. It is empty, and its mtime is the start.
 const RestoreFile = stateDir + "/setup-restore"
-
-// A store with a recentUpload is watched for further ones.
-const (
-	recentUpload = 30 * time.Minute
-	uploadWatch  = 15 * time.Second
-)
 
 // checkRestore allows a restore only into a cluster that was created for it, and nothing else there until it ends.
 func (m *machine) checkRestore(context.Context) error {
@@ -58,7 +51,7 @@ func (m *machine) findLostStore(ctx context.Context) error {
 		return nil
 	}
 	if !exists(RestoreFile) { // or the last upload may be this restore's own
-		if err := m.checkSilent(ctx, found.Mark.Host); err != nil {
+		if err := m.checkLost(ctx); err != nil {
 			return err
 		}
 	}
@@ -70,24 +63,14 @@ func (m *machine) findLostStore(ctx context.Context) error {
 	return nil
 }
 
-// checkSilent refuses a store that still ships its log. It cannot tell an idle store from a lost one.
-func (m *machine) checkSilent(ctx context.Context, host string) error {
+// checkLost refuses a running store before setup changes this host.
+func (m *machine) checkLost(ctx context.Context) error {
 	before, err := lastUpload(ctx, m.opt.Bucket)
 	if err != nil {
 		return err
 	}
 	m.env.Progress("the store was last shipped at " + before.UTC().Format(time.RFC3339) + "; the restore will lack any later mail")
-	if m.opt.Force || time.Since(before) > recentUpload {
-		return nil
-	}
-	if err := wait.Sleep(ctx, uploadWatch); err != nil {
-		return err
-	}
-	after, err := lastUpload(ctx, m.opt.Bucket)
-	if err == nil && after.After(before) {
-		return fmt.Errorf("the store is still running, because %q is shipping new mail to the bucket; stop it first, or add --force; for a drill, use 'pillarbox restore --dry-run'", host)
-	}
-	return err
+	return restore.CheckLost(ctx, restore.Options{From: m.opt.Bucket, KeyFile: m.opt.KeyFile, Force: m.opt.Force, Log: m.env.Log})
 }
 
 // lastUpload returns the time of the newest shipped object, by the provider's clock.
@@ -135,6 +118,7 @@ func (m *machine) restoreStore(ctx context.Context) error {
 	show := m.throttledProgress()
 	result, err := restore.Run(ctx, restore.Options{
 		From: m.opt.Bucket, KeyFile: m.opt.KeyFile, Pools: m.host.poolFiles("mount"), Cluster: target, Log: m.env.Log,
+		Force: true, // checkLost has run
 		Step:     func(activity string) { m.env.Progress("  " + activity) },
 		Progress: func(done, total int64) { show(fmt.Sprintf("%d of %d", done, total)) },
 	})

@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/cmd/internal/node"
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/discard"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
@@ -206,14 +207,14 @@ func (v *verifier) orphans(ctx context.Context, store pool.Store) error {
 		_, body := pool.ParseName(o.Name)
 		if ours := body || v.Compared && ship.Is(o.Name) && !v.shipped.Unfinished(o.Name); ours && !v.referenced[o.Name] {
 			v.Orphans++
-			if time.Since(o.Modified) > minOrphanAge {
+			if time.Since(o.Modified) > minOrphanAge && discard.Orphans.Covers(o.Name) {
 				old = append(old, o.Name)
 			}
 		}
 		return nil
 	})
 	if err == nil && v.opt.Remove {
-		err = store.Delete(ctx, old)
+		err = discard.Orphans.Remove(ctx, store, old)
 	}
 	return err
 }

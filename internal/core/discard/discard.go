@@ -1,7 +1,7 @@
 // Package discard is the guard before every command that can destroy the last copy of mail or
 // of a key. The command finds out what would be lost, and the guard decides.
 //
-// docs/design/repair.md lists the background jobs that delete.
+// Every deletion from an external pool or a backup location also passes through it; see Job.
 package discard
 
 import (
@@ -31,6 +31,7 @@ var (
 	Failback     = declare("", "failback")
 	ForgetKey    = declare("abandon-backups", "key forget")
 	RestoreStale = declare("allow-stale", "restore")
+	TakeOver     = declare("force", "restore")
 	UnmapImage   = declare("force", "image unmap", "umount")
 	ShrinkImage  = declare("allow-shrink", "image resize")
 	DestroyKeys  = declare(confirm, "destroy-keys")

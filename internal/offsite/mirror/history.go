@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"time"
 
 	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
@@ -20,12 +22,16 @@ type history struct {
 	Lane   uint32            `json:"lane"`
 	Counts map[uint32]uint64 `json:"counts"`
 
+	// CopiedAt replaces the file's mtime while the bookmarks are those of the previous shipper.
+	CopiedAt time.Time `json:"copied_at,omitzero"`
+
 	path string
 }
 
 // CheckHistory makes the mirror stop for good when the cluster has lost changes that it has
-// copied. The bookmarks are saved in a file. Call it before the first round.
-func (m *Mirror) CheckHistory(path string) error {
+// copied. The bookmarks are saved in a file. Without that file, a mirror that continues shipped
+// data takes them from there. Call it before the first round.
+func (m *Mirror) CheckHistory(path string, continues bool) error {
 	m.history = &history{path: path, Lane: siteapi.FirstShipperLane | rand.Uint32(), Counts: map[uint32]uint64{}}
 	m.ForkError = ship.ErrAhead
 	text, err := os.ReadFile(path)
@@ -35,8 +41,13 @@ func (m *Mirror) CheckHistory(path string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read %s: %w; delete the file, unless the cluster has gone back in time", path, err)
 	}
+	if err != nil && continues {
+		if err := m.inheritHistory(); err != nil {
+			return err
+		}
+	}
 	if saved, err := os.Stat(path); err == nil {
-		m.CopiedAt = saved.ModTime()
+		m.CopiedAt = cmp.Or(m.history.CopiedAt, saved.ModTime())
 	}
 	for pg, count := range m.history.Counts {
 		m.State(pg).Mark.Store(count)
@@ -58,12 +69,18 @@ func (h *history) save(d *offsite.Driver) error {
 	if maps.Equal(counts, h.Counts) {
 		return nil
 	}
-	text, err := json.Marshal(history{Lane: h.Lane, Counts: counts})
-	if err == nil {
-		err = durable.Replace(h.path, durable.AddChecksum(text))
-	}
+	next := history{Lane: h.Lane, Counts: counts, path: h.path}
+	err := next.write()
 	if err == nil {
 		h.Counts = counts
 	}
 	return err
+}
+
+func (h *history) write() error {
+	text, err := json.Marshal(h)
+	if err != nil {
+		return err
+	}
+	return durable.Replace(h.path, durable.AddChecksum(text))
 }

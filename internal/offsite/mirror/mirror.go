@@ -12,7 +12,6 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,13 +86,19 @@ func (m *Mirror) end(ctx context.Context, cm *objstore.Map) error {
 			return errors.Join(fmt.Errorf("placement group %d is not fully copied yet: %w", pg, objstore.Unavailable), err)
 		}
 	}
+	if err := m.Forked(); err != nil {
+		return err
+	}
+	if err := m.history.save(m.Driver); err != nil {
+		return err
+	}
+	if err := m.shipHistory(cm); err != nil {
+		return err
+	}
 	for pg := range uint32(m.o.Groups()) {
 		if err := m.o.Sync(ctx, pg); err != nil {
 			return err
 		}
-	}
-	if err := cmp.Or(m.Forked(), m.history.save(m.Driver)); err != nil {
-		return err
 	}
 	m.ended(end{m.o.LoggedTo(), m.all})
 	return nil

@@ -59,10 +59,8 @@ func (r *driver) restoreCluster(ctx context.Context, s *source, location pool.St
 			}
 		}
 	}
-	for _, p := range s.about.Map.Pools {
-		if s.found != nil && p.Outside != nil && p.Name != s.about.Pool && r.opt.Pools[p.Name] == "" {
-			return errNeedsPool(p.Name)
-		}
+	if err := r.checkPoolFiles(s); err != nil {
+		return err
 	}
 	if err := r.beginCluster(ctx, c, s); err != nil { // a refusal leaves the old store alone
 		return err

@@ -20,7 +20,7 @@ func (f Findings) hasDamage() bool { return f.LostFiles+len(f.MetadataErrors) > 
 // notePoolDamage collects the lost bodies that belong in an external pool of the new store. No OSD checks those.
 func (r *driver) notePoolDamage(b *batch) {
 	for id := range b.lost {
-		if b.from.found == nil || b.from.about.Map.OutsideOf(id) == nil {
+		if r.opt.detaches(b.from) || b.from.about.Map.OutsideOf(id) == nil {
 			continue
 		}
 		full := len(r.poolDamage) >= maxPoolDamage

@@ -28,15 +28,20 @@ const skippedSessions = 4096
 const manifestAttempts = 10
 
 func (r *driver) restoreStore(ctx context.Context, s *source, location pool.Store) (err error) {
+	if r.opt.Copy {
+		if err := r.checkPoolFiles(s); err != nil {
+			return err
+		}
+	}
 	d, err := prepareDir(r.opt.Dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Unlock()) }()
-	if s.found != nil {
-		s, err = r.takeOver(ctx, d, s, location)
-	} else {
+	if r.opt.detaches(s) {
 		err = r.fill(ctx, d, s)
+	} else {
+		s, err = r.takeOver(ctx, d, s, location)
 	}
 	if err != nil {
 		return err
@@ -129,6 +134,9 @@ func prepareDir(path string) (d *datadir.Dir, err error) {
 // readCursor returns how far an interrupted restore of the same state has got, or a new cursor.
 func (r *driver) readCursor(ctx context.Context, d *datadir.Dir, s *source) (c cursor, _ error) {
 	fresh := cursor{Source: strings.Join([]string{s.about.FSID, s.id, r.opt.MirrorOf}, " "), FSID: mon.NewFSID()}
+	if r.opt.Copy {
+		fresh.Source += "copy"
+	}
 	b, err := os.ReadFile(d.File(datadir.RebuildMark))
 	if err != nil {
 		return c, err
@@ -151,12 +159,13 @@ func (r *driver) readCursor(ctx context.Context, d *datadir.Dir, s *source) (c c
 
 // fill creates the monitor and the OSD.
 func (r *driver) fill(ctx context.Context, d *datadir.Dir, s *source) (err error) {
-	about, dst := s.about, &osdSink{}
+	about, dst, fetch := *s.about, &osdSink{}, fetchFromOSDPools
+	defer func() { *s.about = about }() // until then, the source needs the original pools
 	if dst.at, err = r.readCursor(ctx, d, s); err != nil {
 		return err
 	}
-	if about.Session += skippedSessions; s.found == nil {
-		about.Map = detachedMap(about.Map)
+	if about.Session += skippedSessions; r.opt.detaches(s) {
+		about.Map, fetch = detachedMap(about.Map), fetchAll
 		about.FSID, about.Map.FSID = dst.at.FSID, dst.at.FSID
 	}
 	m, err := mon.Open(ctx, mon.Options{
@@ -186,7 +195,7 @@ func (r *driver) fill(ctx context.Context, d *datadir.Dir, s *source) (err error
 	if mirror {
 		return r.load(ctx, s, dst)
 	}
-	if err := r.copy(ctx, s, dst, fetchFromOSDPools); err != nil {
+	if err := r.copy(ctx, s, dst, fetch); err != nil {
 		return err
 	}
 	return r.saveDamage(ctx, d, dst)

@@ -74,6 +74,16 @@ func (all locations) transfer(ctx context.Context, s *source, fsid string) error
 	return nil
 }
 
+// checkPoolFiles fails unless the restore can read every external pool of shipped data.
+func (r *driver) checkPoolFiles(s *source) error {
+	for _, p := range s.about.Map.Pools {
+		if s.found != nil && p.Outside != nil && p.Name != s.about.Pool && r.opt.Pools[p.Name] == "" {
+			return errNeedsPool(p.Name)
+		}
+	}
+	return nil
+}
+
 func errNeedsPool(name string) error {
 	return fault.Usage.Errorf("the bodies in external pool %s need --pool %[1]s=FILE", name)
 }

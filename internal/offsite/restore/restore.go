@@ -14,6 +14,7 @@ import (
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
+	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/poolconf"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
@@ -29,7 +30,10 @@ type Options struct {
 
 	AllowStale bool // use the shipped state even if the pool has signs of a newer one
 
-	Dir string // resolved: the data directory to create
+	Dir  string // resolved: the data directory to create
+	Copy bool   // Dir becomes an independent store, and shipped data stays with its owner
+
+	Force bool // take the pool over even from a running store
 
 	Cluster *ClusterTarget
 	Merge   *MergeTarget // with Account, that is the earlier path of the target
@@ -80,15 +84,8 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 		}
 		err = fault.Opening(err)
 	}()
-	location, open, err := shipping.OpenLocation(ctx, opt.From)
-	if err != nil {
-		return Result{}, err
-	}
 	r := &driver{opt: opt}
-	if r.keys, err = seal.ReadKeys(opt.KeyFile); err != nil {
-		return Result{}, err
-	}
-	s, err := r.find(ctx, location, open)
+	s, location, open, err := r.open(ctx)
 	if err != nil {
 		return Result{}, err
 	}
@@ -107,11 +104,14 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 		opt.Log.Warn(skipped.Error())
 	}
 	if opt.Account == "" && opt.Merge == nil {
-		r.result.Changes = changesOf(s.about, s.found == nil)
+		r.result.Changes = changesOf(s.about, opt.detaches(s))
+	}
+	if err := r.checkLost(ctx, s); err != nil {
+		return Result{}, err
 	}
 	if opt.leavesOriginalWritable(s) {
 		warning := "the original store can still accept mail, which the restored one will lack; stop any surviving mail hosts"
-		if opt.Cluster == nil || !opt.Cluster.TakeOver {
+		if !opt.takesPool(s) {
 			warning += ", unless this is a drill"
 		}
 		opt.Log.Warn(warning)
@@ -131,10 +131,24 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 	return r.result, err
 }
 
+// open finds the source.
+func (r *driver) open(ctx context.Context) (s *source, location pool.Store, open shipping.Opener, err error) {
+	if location, open, err = shipping.OpenLocation(ctx, r.opt.From); err == nil {
+		r.keys, err = seal.ReadKeys(r.opt.KeyFile)
+	}
+	if err == nil {
+		s, err = r.find(ctx, location, open)
+	}
+	return s, location, open, err
+}
+
+// detaches reports whether a restored directory gets a new identity, and all bodies on its own disk.
+func (o Options) detaches(s *source) bool { return s.found == nil || o.Copy }
+
 // leavesOriginalWritable reports whether the restore creates a second store that accepts mail.
 // A cluster stops only if another cluster takes over, and its shipper is recent enough to tell the monitors.
 func (o Options) leavesOriginalWritable(s *source) bool {
-	stops := s.found != nil && s.about.Layout != nil && s.about.Layout.OSDs == 0
+	stops := !o.detaches(s) && s.about.Layout != nil && s.about.Layout.OSDs == 0
 	if o.Cluster != nil {
 		return !o.Cluster.TakeOver || !stops && !s.about.Map.Allows(objstore.FeatureLosses)
 	}

@@ -58,8 +58,8 @@ func (r *driver) find(ctx context.Context, location pool.Store, open shipping.Op
 	if err != nil {
 		return nil, shipping.ExplainVersions(ctx, location, err)
 	}
-	if s.found != nil && r.opt.Dir != "" && shipping.IsPast(location) {
-		return nil, fault.Usage.Errorf("a store cannot take over the old versions of shipped data, which are read-only; restore its mail with PATH or --account")
+	if s.found != nil && r.opt.Dir != "" && !r.opt.Copy && shipping.IsPast(location) {
+		return nil, fault.Usage.Errorf("a store cannot take over the old versions of shipped data, which are read-only; restore its mail with PATH, --account or --copy")
 	}
 	read := s.read
 	s.read = func(ctx context.Context, skip int, fn func(int, volume.Delta) error) (time.Time, error) {

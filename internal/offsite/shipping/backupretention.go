@@ -75,7 +75,7 @@ func (s BackupStore) expire(ctx context.Context, book *locationBook, backups *sh
 		return nil
 	}
 	p, err := backups.Expire(ctx, r.InForce, s.Dir)
-	report.Pruned, report.PrunedBytes, report.Held = p.Backups, p.Bytes, p.Held
+	report.Pruned, report.PrunedBytes, report.Held, report.LastCopies = p.Backups, p.Bytes, p.Held, p.LastCopies
 	return err
 }
 

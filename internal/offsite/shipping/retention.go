@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/core/discard"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/poolconf"
@@ -47,7 +48,7 @@ func releaser(src Source) func(context.Context, []objstore.ChunkID) error {
 		for p, list := range names {
 			store, err := open(ctx, p)
 			if err == nil {
-				err = store.Delete(ctx, list)
+				err = discard.FreedBodies.Remove(ctx, store, list)
 			}
 			if err != nil {
 				return fmt.Errorf("delete expired bodies from pool %q: %w", p.Name, err)

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -151,6 +152,9 @@ func (s *Shipping) Enabled() bool { return s.state != nil }
 // because the directory has neither begun a run nor taken one over.
 func (s *Shipping) Unshipped() bool { return s.Enabled() && s.state.Epoch == 1 && s.state.Runs == 0 }
 
+// Continues reports, before Start, whether the directory has shipped before or was filled from shipped data.
+func (s *Shipping) Continues() bool { return s.Enabled() && s.state.Runs > 0 }
+
 // OmitsBodies reports whether the directory is shipped without its bodies in OSD pools.
 func (s *Shipping) OmitsBodies() bool { return s.Enabled() && !s.state.CopyBodies }
 
@@ -195,6 +199,21 @@ type Source struct {
 
 	// AsOf, for a mirror, returns a time by which everything committed is shipped, or zero.
 	AsOf func() time.Time
+}
+
+// WhileStarting calls prepare, which precedes Start and may never end. Meanwhile it keeps a
+// restore from taking the pool over.
+func (s *Shipping) WhileStarting(ctx context.Context, open poolconf.Opener, prepare func(context.Context) error) error {
+	store, err := open(ctx, s.Pool)
+	if err != nil {
+		return fmt.Errorf("open pool %q: %w", s.Pool.Name, err)
+	}
+	var responder sync.WaitGroup
+	defer responder.Wait()
+	responding, stop := context.WithCancel(ctx)
+	defer stop()
+	responder.Go(func() { ship.AnswerProbes(responding, store, s.state.Epoch, s.log) })
+	return prepare(ctx)
 }
 
 // Start begins shipping.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/siteapi"
 	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
@@ -108,7 +109,7 @@ func (c *Cluster) deleteExternal(ctx context.Context, ids []objstore.ChunkID) {
 	for p, list := range names {
 		store, err := c.openPool(ctx, p)
 		if err == nil {
-			err = store.Delete(ctx, list)
+			err = discard.FreedBodies.Remove(ctx, store, list)
 		}
 		if err != nil {
 			c.Log.Warn("cannot delete bodies from an external pool; they remain as orphans", "pool", p.Name, "err", err)

@@ -38,6 +38,8 @@ type Stats struct {
 	Away      string    `json:"away,omitempty"`           // why nothing has worked lately
 	Slowed    time.Time `json:"throttled_until,omitzero"` // throttledFor after the store last wanted fewer requests
 	Versioned bool      `json:"versioned,omitempty"`      // see pool.Versioned
+
+	uploadFailed bool // Away is the error of an upload
 }
 
 // VersionedAdvice explains Stats.Versioned.
@@ -164,7 +166,9 @@ func (s *measured) count(ctx context.Context, operation string, begun time.Time,
 		s.stats.Throttled++
 		s.stats.Slowed = time.Now().Add(throttledFor)
 	case blamed && result != "corrupt":
-		s.stats.Away = err.Error()
+		s.stats.Away, s.stats.uploadFailed = err.Error(), operation == "put"
+	case result == "not found" && s.stats.uploadFailed:
+		// A shipper polls for an absent object, which says nothing about uploads.
 	default:
 		s.stats.Away = ""
 	}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
@@ -222,7 +223,7 @@ func (c *checker) versioning(context.Context) error {
 func (c *checker) delete(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	if err := c.store.Delete(ctx, c.written); err != nil {
+	if err := discard.CheckObjects.Remove(ctx, c.store, c.written); err != nil {
 		return fmt.Errorf("%w; remove the test objects in %s/ by hand", err, c.dir)
 	}
 	return c.expectError(ctx, small, 0, objstore.NotFound, "a deleted object must be reported as not found")

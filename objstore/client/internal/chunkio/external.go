@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
@@ -103,7 +104,7 @@ func (s *Store) DeleteExternal(ctx context.Context, m *objstore.Map, ids []objst
 		if err != nil {
 			return err
 		}
-		if err := d.Delete(ctx, list); err != nil {
+		if err := discard.FreedBodies.Remove(ctx, d, list); err != nil {
 			return fmt.Errorf("remove %s from pool %q: %w", plural.Count(len(list), "chunk", "chunks"), p.Name, err)
 		}
 	}

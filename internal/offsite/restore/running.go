@@ -1,0 +1,45 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+
+	"pillarbox/internal/core/discard"
+	"pillarbox/objstore/fault"
+)
+
+// takesPool reports whether the restore takes shipped data and its bodies from their store.
+func (o Options) takesPool(s *source) bool {
+	if o.Cluster != nil {
+		return s.found != nil && o.Cluster.TakeOver
+	}
+	return s.found != nil && o.Dir != "" && o.MirrorOf == "" && !o.Copy
+}
+
+// checkLost precedes each takeover. It refuses that of a store which is still running.
+func (r *driver) checkLost(ctx context.Context, s *source) error {
+	if r.opt.Force || !r.opt.takesPool(s) {
+		return nil
+	}
+	r.step("checking that the old store has stopped")
+	runs, err := s.found.OwnerRuns(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot check that the old store has stopped: %w", err)
+	}
+	if !runs {
+		return nil
+	}
+	return discard.TakeOver.Check(fault.Foreign.Errorf("the store is still running on %q, and would lose its pool to this restore; "+
+		"for a drill, use 'pillarbox restore' with --dry-run, or with --copy --data DIR; otherwise stop that store first", s.host), false)
+}
+
+// CheckLost fails if Run would refuse to take over the pool in opt.From.
+func CheckLost(ctx context.Context, opt Options) error {
+	opt.Cluster = &ClusterTarget{TakeOver: true}
+	r := &driver{opt: opt}
+	s, _, _, err := r.open(ctx)
+	if err != nil {
+		return err
+	}
+	return r.checkLost(ctx, s)
+}

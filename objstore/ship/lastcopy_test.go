@@ -1,0 +1,68 @@
+package ship
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestPruneKeepsLastCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStampedStore(t)
+		night := func(wantKept ...time.Time) time.Time {
+			t.Helper()
+			newest := s.write().Time
+			time.Sleep(time.Minute)
+			p, err := s.open().Expire(t.Context(), time.Second, "test")
+			must(t, err)
+			times, err := s.open().Times(t.Context())
+			must(t, err)
+			if p.LastCopies != len(wantKept) || !slices.EqualFunc(times, append(wantKept, newest), time.Time.Equal) {
+				t.Fatalf("pruned %+v, leaving %v; want the newest and %v", p, times, wantKept)
+			}
+			if damaged := s.damagedObjects(); len(damaged) > 0 {
+				t.Fatalf("the remaining backups lack %q", damaged)
+			}
+			return newest
+		}
+		first := s.deliverLarge(1)
+		night()
+		whole := night()
+
+		first = s.rewrite(first) // as if it had moved to a pool that then fails
+		delete(s.chunks, first)
+		second := s.deliverLarge(1)
+		night(whole)
+		hasSecond := night(whole) // the same gap keeps no further backup
+
+		s.rewrite(first) // the count of unreadable chunks stays 1
+		second = s.rewrite(second)
+		delete(s.chunks, second)
+		night(whole, hasSecond)
+
+		s.rewrite(second)
+		night()
+	})
+}
+
+func TestDamagedBackupReplacesNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBackupBench(t)
+		id := b.add()
+		b.backUp()
+		time.Sleep(time.Minute)
+		id = b.rewrite(id)
+		b.backUp()
+		time.Sleep(time.Minute)
+		must(t, b.opt.Store.Delete(t.Context(), []string{bodyName(id, uint32(len(b.chunks[id])))}))
+		if _, err := b.open().Prune(t.Context(), time.Second, "test"); !errors.Is(err, ErrIncomplete) {
+			t.Errorf("got %v, want ErrIncomplete", err)
+		}
+		p, err := b.open().Expire(t.Context(), time.Second, "test")
+		if left := b.objects(backupPrefix); err != nil || p.LastCopies != 1 || len(left) != 2 {
+			t.Errorf("pruned %+v, %v, leaving %q", p, err, left)
+		}
+	})
+}

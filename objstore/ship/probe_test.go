@@ -1,0 +1,43 @@
+package ship
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestProbeFindsRunningOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, ctx := newBench(t), t.Context()
+		find := func() *Found {
+			f, err := Find(ctx, b.store, b.keys)
+			must(t, err)
+			must(t, f.CheckCurrent(ctx, &Survey{}))
+			return f
+		}
+		want := func(what string, f *Found, running bool) {
+			if runs, err := f.OwnerRuns(ctx); err != nil || runs != running {
+				t.Errorf("%s: running is %v, %v", what, runs, err)
+			}
+		}
+		s := b.start(func(o *Options) { o.Every = time.Second })
+		b.src.change()
+		b.settle(s)
+		time.Sleep(time.Minute)
+		want("an idle store", find(), true)
+
+		before := find()
+		b.src.change()
+		b.settle(s)
+		must(t, s.Close())
+		want("a store that only uploads", before, true)
+		want("a stopped store", find(), false)
+
+		_, err := find().ClaimForCluster(ctx, t.TempDir(), "cloud", "fsid")
+		must(t, err)
+		want("a cluster between two shippers", find(), true)
+		_, err = find().Claim(ctx, t.TempDir(), "cloud")
+		must(t, err)
+		want("after an interrupted restore", find(), false)
+	})
+}
