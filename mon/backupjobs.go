@@ -63,12 +63,22 @@ func backupsExpectedSince(ctx context.Context, m *Monitor) (time.Time, error) {
 	return run.Began, nil
 }
 
-// needBackup makes health warn until the first complete backup.
+// needBackup makes health warn until a backup that begins later is complete.
 func needBackup(m *Monitor, ctx context.Context, _ moncmd.None) (none moncmd.None, _ error) {
 	return none, db.WriteRecord(ctx, database{m}, keyNeededBackup, BackupRun{Began: m.now().UTC()})
 }
 
-func backupNeeded(ctx context.Context, m *Monitor) (bool, error) {
-	run, err := db.ReadRecord[BackupRun](ctx, database{m}, keyNeededBackup, clientv3.WithSerializable())
-	return run != nil, err
+// backupNeeded reports whether mail was migrated after the start of a backup, which may be nil.
+func backupNeeded(ctx context.Context, m *Monitor, last *BackupRun) (bool, error) {
+	need, err := db.ReadRecord[BackupRun](ctx, database{m}, keyNeededBackup, clientv3.WithSerializable())
+	return need != nil && (last == nil || last.Began.Before(need.Began)), err
+}
+
+// redateNeed lets the next backup count for a migration that a wrong clock has dated in the future.
+func redateNeed(ctx context.Context, m *Monitor) error {
+	future, err := backupNeeded(ctx, m, &BackupRun{Began: m.now()})
+	if future {
+		_, err = needBackup(m, ctx, moncmd.None{})
+	}
+	return err
 }

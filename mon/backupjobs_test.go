@@ -88,3 +88,13 @@ func TestMigratedMailNeedsABackup(t *testing.T) {
 		wantChecks(t, m, "after the remedy")
 	}
 }
+
+func TestEarlierBackupLacksMigratedMail(t *testing.T) {
+	m := open(t, t.TempDir())
+	must(t, setMaxAge(t, m, "36h"))
+	must(t, moncmd.BackupNeeded.Send(t.Context(), m.S3Client(), moncmd.None{}, &moncmd.None{}))
+	must(t, m.S3Client().ReportBackup(t.Context(), time.Now(), time.Hour, 0))
+	wantChecks(t, m, "after a backup that began earlier", "BACKUP_MISSING")
+	must(t, m.S3Client().ReportBackup(t.Context(), time.Now(), 0, 0))
+	wantChecks(t, m, "after a later backup")
+}

@@ -57,6 +57,9 @@ func (m *Monitor) cmdBackupReport(ctx context.Context, req moncmd.Backup) (moncm
 	b := &BackupStatus{Last: &run}
 	if run.Unreadable == 0 {
 		b.LastComplete = &run
+		if err := redateNeed(ctx, m); err != nil {
+			return moncmd.None{}, err
+		}
 	}
 	return moncmd.None{}, m.saveBackups(ctx, nil, b)
 }
@@ -148,8 +151,8 @@ func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*
 	if err == nil && b.Last == nil {
 		b.ExpectedSince, err = backupsExpectedSince(ctx, m)
 	}
-	if err == nil && b.LastComplete == nil && policy == nil {
-		b.Needed, err = backupNeeded(ctx, m)
+	if err == nil && (policy == nil || policy.MaxAgeSeconds > 0) {
+		b.Needed, err = backupNeeded(ctx, m, b.LastComplete)
 	}
 	if err != nil {
 		return b, err
@@ -185,7 +188,7 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	}
 	if b.Needed {
 		st.Add(HealthCheck{Code: "BACKUP_MISSING", Severity: HealthWarn, Summary: "migrated mail has no backup", Detail: []string{
-			"the backups of the old storage no longer cover the moved accounts, and the store has no complete backup"}})
+			"the backups of the old storage no longer cover the moved accounts, and no complete backup of the store began after they moved"}})
 	}
 	if err != nil || cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds) > 0 {
 		status.CheckBackups(st, b, m.now())

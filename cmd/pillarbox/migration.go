@@ -73,6 +73,11 @@ func migrationOptions(c *cli.Context, args []string) (opt migration.Options, err
 	}
 	if opt.Back {
 		opt.Held, err = query(c, admin.Selector{Path: opt.Dst, Log: errorLog(c)}, (*admin.Store).HeldPaths)
+		return opt, err
+	}
+	store := admin.Selector{Path: opt.Dst, Log: errorLog(c)}
+	opt.NeedsBackup = func(moved bool) (bool, error) {
+		return query(c, store, func(s *admin.Store, ctx context.Context) (bool, error) { return s.NeedsBackup(ctx, moved) })
 	}
 	return opt, err
 }
@@ -104,16 +109,14 @@ func runMigration(c *cli.Context, args []string) error {
 	return errors.Join(showText(c, r, text), err)
 }
 
-// warnOfBackups says that the moved mail leaves the backups of its old place, and lets health watch the store's.
+// warnOfBackups says that the moved mail leaves the backups of its old place.
 func warnOfBackups(c *cli.Context, opt migration.Options) {
 	text := fmt.Sprintf("backups of the store will not cover the users who move to %s; back that directory up", opt.Src)
 	if !opt.Back {
 		text = fmt.Sprintf("backups of %s will copy only the links of moved users, and none of their new mail", opt.Src)
-		backedUp, err := query(c, admin.Selector{Path: opt.Dst, Log: errorLog(c)}, func(s *admin.Store, ctx context.Context) (bool, error) {
-			return s.RequireBackup(ctx, opt.DryRun)
-		})
+		backedUp, err := query(c, admin.Selector{Path: opt.Dst, Log: errorLog(c)}, (*admin.Store).HasBackup)
 		if err != nil {
-			text += "; check that the store is backed up, because health cannot be told to warn: " + terminal.OneLine(err)
+			text += "; check that the store is backed up, because its status is unavailable: " + terminal.OneLine(err)
 		} else if !backedUp {
 			text += "; the store has no backup yet, so set up 'pillarbox backup'"
 		}
@@ -127,6 +130,8 @@ func retirementText(r *migration.Report, opt migration.Options) string {
 		return "The old disks are still needed.\n"
 	case migration.AfterRepointing:
 		return terminal.Escape(fmt.Sprintf("Every account has moved. Keep the old disks until no mail server uses %s: point the servers at %s, and repeat the command.", opt.Src, opt.Dst)) + "\n"
+	case migration.AfterBackup:
+		return "Every account has moved. Keep the old disks until a backup has the moved mail: back the store up, and repeat the command.\n"
 	case migration.Retirable:
 		return terminal.Escape(fmt.Sprintf("The old disks can be retired, if every other mail host also uses only %s.", opt.Dst)) + "\n"
 	}

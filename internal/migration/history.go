@@ -31,6 +31,9 @@ type history struct {
 	Copied map[string]string `json:"copied,omitempty"`
 	Store  string            `json:"store,omitempty"`
 
+	// Moving means that mail may have moved since the last call of Options.NeedsBackup.
+	Moving bool `json:"moving,omitempty"`
+
 	changed bool
 }
 

@@ -55,6 +55,9 @@ type Options struct {
 	Progress func(step string, done, total int64)
 	// BeforeMove is called once the checks have passed, and before any account moves. It may be nil.
 	BeforeMove func(context.Context)
+	// NeedsBackup reports whether the store's backups lack migrated mail. With moved, it first
+	// records that all backups so far do. It may be nil.
+	NeedsBackup func(moved bool) (bool, error)
 }
 
 // Report is the result of Run.
@@ -114,6 +117,7 @@ func Run(ctx context.Context, opt Options) (_ *Report, err error) {
 		return &m.report, err
 	}
 	err = m.run(ctx)
+	m.judgeBackups()
 	return &m.report, errors.Join(err, m.saveHistory())
 }
 

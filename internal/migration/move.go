@@ -156,6 +156,9 @@ func (m *migration) moveBack(ctx context.Context, done *switchover, kick kickCom
 
 // switchOver copies a directory while it is in use, and then switches it.
 func (m *migration) switchOver(ctx context.Context, s *switchover, kick kickCommand) error {
+	if err := m.expectMove(); err != nil {
+		return err
+	}
 	if err := s.checkTarget(); err != nil {
 		return err
 	}

@@ -22,7 +22,9 @@ const (
 	Needed Verdict = "no"
 	// AfterRepointing means that all mail has moved, but that mail servers may still use the old paths.
 	AfterRepointing Verdict = "after-repointing"
-	// Retirable means that this host's Dovecot also uses only the store.
+	// AfterBackup means that this host's Dovecot also uses only the store, but that no backup is known to have the moved mail.
+	AfterBackup Verdict = "after-backup"
+	// Retirable means that a backup has it too, or that the admin has turned the check of backups off.
 	Retirable Verdict = "yes"
 )
 
@@ -71,6 +73,32 @@ func (m *migration) judge(ctx context.Context) error {
 		r.Retire = Retirable
 	}
 	return err
+}
+
+// expectMove precedes each switch. It makes health warn during the run, and lets the next run make up for a crash.
+func (m *migration) expectMove() error {
+	if m.NeedsBackup == nil || m.history.Moving {
+		return nil
+	}
+	_, _ = m.NeedsBackup(true) // judgeBackups repeats the call, and reports a failure
+	m.history.Moving, m.history.changed = true, true
+	return m.saveHistory()
+}
+
+// judgeBackups ends every run, because a backup that began during the run may lack accounts.
+func (m *migration) judgeBackups() {
+	if m.NeedsBackup == nil || m.DryRun {
+		return
+	}
+	needed, err := m.NeedsBackup(m.history.Moving)
+	if err != nil {
+		m.notice("cannot tell whether a backup has the moved mail, and health may not warn: " + err.Error())
+	} else if m.history.Moving {
+		m.history.Moving, m.history.changed = false, true
+	}
+	if m.report.Retire == Retirable && (needed || err != nil) {
+		m.report.Retire = AfterBackup
+	}
 }
 
 // findings are what the source shows without a mail server.

@@ -73,6 +73,8 @@ func TestMigrateSaysWhenToRetire(t *testing.T) {
 	wantOutput(t, false, "old path: Dovecot: the home", migrate...)
 	ok(t, "stopping Dovecot", d.master.stop(t))
 	d = start(s.mail, "")
+	wantOutput(t, false, "until a backup has the moved mail", migrate...)
+	harness.Run(t, "backup", "max-age", "off", s.mail)
 	wantOutput(t, false, "The old disks can be retired", migrate...)
 
 	must(t, 0, "rm", "-r", src, alt)
@@ -157,8 +159,8 @@ func TestGrownSiteMigrates(t *testing.T) {
 	t.Log(g.admin(back...))
 	g.awaitLoad()
 	out := g.admin("migrate", "--settle=1s", kick, old, s1.mail)
-	if t.Log(out); !strings.Contains(out, "The old disks can be retired") {
-		t.Error("the old disks are still needed")
+	if t.Log(out); !strings.Contains(out, "until a backup has the moved mail") {
+		t.Error("the old disks must wait only for a backup")
 	}
 	must(t, 0, "rm", "-r", old)
 	g.awaitLoad()
@@ -201,6 +203,8 @@ func TestMigrateFindsOtherDisks(t *testing.T) {
 	ok(t, "stopping Dovecot", d.master.stop(t))
 	harness.Run(t, "import", "--no-convert", "--state", old.base+"/journal", disk+"/index", s.mail+"/index")
 	d = start(s.mail, s.mail)
+	wantOutput(t, false, "until a backup has the moved mail", migrate...)
+	harness.Run(t, "backup", "max-age", "off", s.mail)
 	wantOutput(t, false, "The old disks can be retired", migrate...)
 
 	must(t, 0, "rm", "-r", src, disk+"/index", disk+"/attachments", disk+"/archive")

@@ -39,15 +39,19 @@ func (s *Store) HeldPaths(ctx context.Context) (paths []string, _ error) {
 	return paths, err
 }
 
-// RequireBackup reports whether the store has a complete backup. If not, health warns until it has one,
-// except after a dry run.
-func (s *Store) RequireBackup(ctx context.Context, dryRun bool) (bool, error) {
+// HasBackup reports whether the store has any complete backup.
+func (s *Store) HasBackup(ctx context.Context) (bool, error) {
 	status, err := monop.BackupStatus.Call(ctx, s.Command, moncmd.None{})
-	if err != nil || status.LastComplete != nil {
-		return err == nil, err
+	return err == nil && status.LastComplete != nil, err
+}
+
+// NeedsBackup implements migration.Options.NeedsBackup.
+func (s *Store) NeedsBackup(ctx context.Context, moved bool) (bool, error) {
+	if moved {
+		if err := moncmd.BackupNeeded.Send(ctx, s.Command, moncmd.None{}, &moncmd.None{}); err != nil {
+			return true, err
+		}
 	}
-	if dryRun {
-		return false, nil
-	}
-	return false, moncmd.BackupNeeded.Send(ctx, s.Command, moncmd.None{}, &moncmd.None{})
+	status, err := monop.BackupStatus.Call(ctx, s.Command, moncmd.None{})
+	return err != nil || status.Needed, err
 }

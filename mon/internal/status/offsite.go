@@ -37,7 +37,7 @@ type BackupStatus struct {
 	DefaultMaxAgeSeconds int64 `json:"default_max_age_seconds,omitempty"`
 	// ExpectedSince is when a store without a backup began to continue one that had backups.
 	ExpectedSince time.Time `json:"expected_since,omitzero"`
-	// Needed means that the store has migrated mail, but neither a complete backup nor a policy.
+	// Needed means that no complete backup began after the last migration. It is false if the maximum age is off.
 	Needed bool `json:"needed,omitempty"`
 }
 
