@@ -29,6 +29,9 @@ var (
 		DefaultMaxAgeSeconds int64
 		ExpectedSince        time.Time
 		Needed               bool
+
+		ShippedDamage string
+		ShippedRepair bool
 	}{})
 	_ = ShippingStatus(struct {
 		AsOf       time.Time

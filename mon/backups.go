@@ -154,6 +154,9 @@ func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*
 	if err == nil && (policy == nil || policy.MaxAgeSeconds > 0) {
 		b.Needed, err = backupNeeded(ctx, m, b.LastComplete)
 	}
+	if err == nil {
+		err = readShippedDamage(ctx, m, b)
+	}
 	if err != nil {
 		return b, err
 	}

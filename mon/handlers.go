@@ -158,6 +158,7 @@ var handlers = []handler{
 	handle(moncmd.BackupResult, reportBackupResult),
 	handle(moncmd.BackupRunning, reportRunningBackup),
 	handle(moncmd.BackupExpected, expectBackups),
+	handle(moncmd.ShipVerified, reportShippedDamage),
 	handle(moncmd.BackupNeeded, needBackup),
 	handle(moncmd.BackupForked, reportForkedBackup), // before BackupReport
 	handle(moncmd.BackupReport, (*Monitor).cmdBackupReport),

@@ -11,11 +11,15 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
 )
 
-const keyShipped = db.PrefixRecord + "shipped"
+const (
+	keyShipped       = db.PrefixRecord + "shipped"
+	keyShippedDamage = db.PrefixRecord + "shipped-damage"
+)
 
 // maxShippingLag is the lag beyond which a cluster's health warns. A shipper reports every 15 seconds.
 const maxShippingLag = time.Minute
@@ -36,11 +40,37 @@ func (m *Monitor) cmdShipForked(ctx context.Context, _ moncmd.None) (moncmd.None
 	return moncmd.None{}, db.WriteRecord(ctx, database{m}, keyShipped, ShippingStatus{Forked: true})
 }
 
+func reportShippedDamage(m *Monitor, ctx context.Context, req moncmd.ShippedDamage) (none moncmd.None, _ error) {
+	if req.Cause == "" {
+		return none, m.write(ctx, clientv3.OpDelete(keyShippedDamage))
+	}
+	return none, editRecord(ctx, m, keyShippedDamage, func(d *moncmd.ShippedDamage) error {
+		d.Cause, d.Repair = req.Cause, d.Repair || req.Repair
+		return nil
+	})
+}
+
+func readShippedDamage(ctx context.Context, m *Monitor, b *BackupStatus) error {
+	d, err := db.ReadRecord[moncmd.ShippedDamage](ctx, database{m}, keyShippedDamage, clientv3.WithSerializable())
+	if d != nil {
+		b.ShippedDamage, b.ShippedRepair = d.Cause, d.Repair
+	}
+	return err
+}
+
+// NoteShippedDamage follows NoteBackups for a store that ships its log.
+func NoteShippedDamage(st *Status) {
+	if b := st.Backup; b != nil && b.ShippedDamage != "" {
+		st.Add(HealthCheck{Code: "POOL_UNRESTORABLE", Severity: HealthErr, Summary: "a restore cannot read the shipped data", Detail: []string{terminal.Escape(b.ShippedDamage)}})
+	}
+}
+
 // noteShipping adds the shipping lag to the status of a cluster that is shipped.
 func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 	if !slices.Contains(st.Flags, objstore.FlagShipped) {
 		return nil
 	}
+	NoteShippedDamage(st)
 	why, revoked := m.shipperAbsence(ctx)
 	if why != "" {
 		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "log shipping is not running", Detail: []string{why}})

@@ -18,10 +18,11 @@ import (
 func verifyCommand() *cli.Command {
 	return onStore(&cli.Command{
 		Name: "verify", Usage: "check that the data in an external pool is complete and can be decrypted, repair it, or find overwritten files", ArgsUsage: "[POOL]",
-		Description: "Reads every body in the pool and requires the key file. With --data, the store must be stopped. If that store " +
-			"ships its log to the pool, verify also compares the shipped data with the store.\n\n" +
+		Description: "Reads every body in the pool and requires the key file. With --data, the store must be stopped. If the store " +
+			"ships its log to the pool, verify also reads the shipped data as a restore does. With --data, it compares that with the store.\n\n" +
 			"With --repair, uploads missing and damaged bodies again from this host's disk cache and from the backups. Files keep their names and " +
-			"times, and a cluster can keep serving mail. The command lists the files that remain damaged; another host's cache may have them.\n\n" +
+			"times, and a cluster can keep serving mail. The command lists the files that remain damaged; another host's cache may have them. " +
+			"If the shipped data is damaged, log shipping uploads the store again.\n\n" +
 			"With --overwritten and no POOL, lists encrypted files in which an older mount overwrote data after a reload. This needs no " +
 			"key file. It cannot find damage in data that has since been merged, packed or copied.\n\n" +
 			"Exit codes: 0 no problems, 1 data is missing or damaged, or could not be checked.",
@@ -128,6 +129,8 @@ func verifySummary(r *verify.Report) string {
 		fmt.Fprintln(&w, terminal.Escape(r.ShippedErr.Error()))
 	case r.Compared:
 		fmt.Fprintf(&w, "shipped: %s the store\n", plural.Count(r.ShippedKeys, "key, which matches", "keys, all match"))
+	case r.ShippedReadable:
+		fmt.Fprintln(&w, "shipped: a restore can read the metadata and the small messages")
 	}
 	if r.Repaired != nil {
 		fmt.Fprintf(&w, "repaired %s from the disk cache, and %d from backups\n", plural.Count(r.Repaired.FromCache, "chunk", "chunks"), r.Repaired.FromBackups)

@@ -26,9 +26,14 @@ type audit struct {
 	err  error
 }
 
-// maintainAudit starts an audit that is due, and ships the whole store again if one has found a loss.
+// maintainAudit starts an audit that is due, and ships the whole store again if an audit or a reader has found a loss.
 func (s *Shipper) maintainAudit(ctx context.Context) {
 	if s.picture != nil || !s.leads(s.man) {
+		return
+	}
+	if s.repairRequested(ctx) {
+		s.log.Error("a restore cannot read the shipped data; uploading the whole store again")
+		s.lose()
 		return
 	}
 	a, current := s.audit, s.man.Checkpoint
@@ -51,6 +56,19 @@ func (s *Shipper) maintainAudit(ctx context.Context) {
 		s.log.Info("the provider has the shipped checkpoint and log; their contents and the large bodies were not checked")
 	}
 	s.audit, s.nextAudit = nil, time.Now().Add(pause)
+}
+
+func (s *Shipper) repairRequested(ctx context.Context) bool {
+	if s.opt.Damaged == nil {
+		return false
+	}
+	damaged, err := s.opt.Damaged(ctx, s.replaced)
+	if err != nil {
+		s.log.Debug("cannot report the new upload; retrying", "err", err)
+		return false
+	}
+	s.replaced = false
+	return damaged
 }
 
 func (s *Shipper) startAudit(ctx context.Context) {

@@ -182,6 +182,7 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 		return err
 	}
 	s.endResend()
+	s.replaced = s.replaced || p.fresh
 	s.ends, s.grown, s.picture, s.stamped = kept, 0, nil, m.Since
 	s.mu.Lock()
 	s.stats.Checkpoints++

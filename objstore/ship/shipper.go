@@ -63,6 +63,10 @@ type Options struct {
 	// Resume reports whether a checkpoint may continue an interrupted one, which needs manifest format 5. It may be nil.
 	Resume func() bool
 
+	// Damaged reports whether a reader has asked for a new upload of the whole store. Replaced says that
+	// one has finished since the last successful call. It is called often, and may be nil.
+	Damaged func(ctx context.Context, replaced bool) (bool, error)
+
 	// Clock stamps the history and decides when it expires. The default trusts the wall clock.
 	Clock RetentionClock
 
@@ -109,6 +113,7 @@ type Shipper struct {
 
 	audit     *audit // running, or done and not yet evaluated
 	nextAudit time.Time
+	replaced  bool // see Options.Damaged
 
 	nextScan time.Time // no scan for missing copies starts earlier
 	offered  CopyState // in the last manifest that was sent; it may have arrived despite an error

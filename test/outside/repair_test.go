@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/objstore/pool"
 	"pillarbox/test/harness"
 	"pillarbox/test/provider"
 )
@@ -159,4 +160,30 @@ func TestCacheDropKeepsLastCopies(t *testing.T) {
 	if out := h.run("cache", "drop", h.maildir("alice")); !strings.Contains(out, "1 body") {
 		t.Errorf("cache drop after the repair: %s", out)
 	}
+}
+
+func TestRepairOfShippedLog(t *testing.T) {
+	settings, _ := provider.Pillarbox(t)
+	cache := t.TempDir()
+	h := newHost(t, "s3", settings, "--cache-dir", cache, "--cache-free", "1MiB")
+	h.shipped()
+	h.node.Term()
+	err := pool.Each(t.Context(), h.pool, func(o pool.Object) error {
+		if !strings.HasPrefix(o.Name, "meta/00000001/c") {
+			return nil
+		}
+		return h.pool.Delete(t.Context(), []string{o.Name})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	verify := append([]string{"verify", "cloud", "--data", h.node.Data}, h.access...)
+	refuses(t, "add --repair", verify...)
+	h.node.Restart()
+	h.awaitHealth("POOL_UNRESTORABLE")
+	h.node.Term()
+	refuses(t, "will upload the store again", append(verify, "--repair", "--cache-dir", cache)...)
+	h.node.Restart()
+	h.awaitHealth("HEALTH_OK")
+	h.run("restore", "--dry-run", "--from", h.config, "--key-file", h.access[1])
 }

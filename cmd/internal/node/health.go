@@ -21,6 +21,9 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 		st = mon.SingleNodeStatus(m, health.Report(ctx, s.Local.OSD))
 		st.Pending = slices.Concat(m.Shortenings, s.Local.Shipping.Shortenings())
 		s.Local.mon.NoteBackups(ctx, st)
+		if s.Local.Shipping.Enabled() {
+			mon.NoteShippedDamage(st)
+		}
 		s.Local.mon.NoteDamage(st)
 		mon.NoteSession(st, s.Client.Session().ID)
 		health.Raise(st, s.Local.Shipping.Problems()...)

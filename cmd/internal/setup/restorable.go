@@ -23,7 +23,7 @@ func (m *machine) awaitRestorable(ctx context.Context) error {
 		return err
 	}
 	err := restore.CheckMetadata(ctx, m.opt.Bucket, m.opt.KeyFile)
-	if lacksObjects(err) {
+	if restore.LacksObjects(err) {
 		m.env.Progress("  uploading the whole store again: " + terminal.OneLine(err))
 		if err := m.resendLog(ctx); err != nil {
 			return err
@@ -34,10 +34,6 @@ func (m *machine) awaitRestorable(ctx context.Context) error {
 		return fmt.Errorf("cannot read the shipped log back: %w; see docs/bucket-repair.md", err)
 	}
 	return nil
-}
-
-func lacksObjects(err error) bool {
-	return errors.Is(err, objstore.Corrupt) || errors.Is(err, objstore.NotFound) || errors.Is(err, ship.ErrStale)
 }
 
 // checkOwnsLog fails unless this host has the active shipper. Only the restart of that shipper

@@ -8,15 +8,18 @@ import (
 	"hash/maphash"
 	"maps"
 
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/plural"
+	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
+	"pillarbox/objstore/ship"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
 )
 
-// maxAttempts bounds the comparisons that background clean-up may invalidate.
+// maxAttempts bounds the reads that a new checkpoint or background clean-up may invalidate.
 const maxAttempts = 5
 
 // digest is a state reduced to hashes of its keys and values.
@@ -58,25 +61,85 @@ func (d *digest) differences(ctx context.Context, o *osd.OSD) (n int, err error)
 	return n + len(unseen), err
 }
 
-// compareShipped reads everything that a single-node store shipped to the pool,
-// and compares it with the store.
+// checkShipped reads the shipped data as a restore does, and records the result for health and the shipper.
+func (v *verifier) checkShipped(ctx context.Context, store pool.Store) error {
+	name, on, err := v.shippedPool(ctx)
+	if err != nil || !on || name != "" && name != v.pool.Name {
+		return err
+	}
+	if v.s.Local != nil {
+		err = v.compareShipped(ctx, store)
+	} else {
+		_, err = v.readShipped(ctx, store, nil)
+	}
+	var damage moncmd.ShippedDamage
+	switch {
+	case name == "" && errors.Is(err, ship.ErrEmpty): // nothing is shipped yet, or to another pool
+		return nil
+	case errors.Is(err, errUnrestorable):
+		damage = moncmd.ShippedDamage{Cause: err.Error(), Repair: v.opt.Repair != nil}
+	case err != nil:
+		return err
+	}
+	switch unsent := moncmd.ShipVerified.Send(ctx, v.s.Command, damage, &moncmd.None{}); {
+	case err == nil && (unsent == nil || errors.Is(unsent, objstore.Invalid)): // older monitors have no record to clear
+		return nil
+	case unsent != nil:
+		return errors.Join(err, fmt.Errorf("cannot update the health of the shipped data: %w", unsent))
+	case errors.Is(err, ship.ErrEmpty):
+		return fmt.Errorf("pool %s has lost the shipped log; see docs/bucket-repair.md", v.pool.Name)
+	case damage.Repair:
+		return fmt.Errorf("%w; log shipping will upload the store again, and health shows POOL_UNRESTORABLE until then", err)
+	}
+	return fmt.Errorf("%w; add --repair to upload the store again", err)
+}
+
+// shippedPool reports whether log shipping is on, and its destination if that is known.
+func (v *verifier) shippedPool(ctx context.Context) (name string, on bool, err error) {
+	switch local := v.s.Local; {
+	case local != nil && local.Shipping.Shipper() != nil:
+		return local.Shipping.Pool.Name, true, nil
+	case local == nil && v.s.Client.Map().HasFlag(objstore.FlagShipped):
+		name, err = shipping.ShippedPool(ctx, v.s.Client)
+		return name, true, err
+	}
+	return "", false, nil
+}
+
+var errUnrestorable = errors.New("a restore cannot read the shipped data")
+
+// readShipped fills a digest, which may be nil. It reads again after damage,
+// because a running shipper deletes the objects that a new checkpoint replaces.
+func (v *verifier) readShipped(ctx context.Context, store pool.Store, into *digest) (*ship.Found, error) {
+	for attempt, previous := 1, ""; ; attempt++ {
+		apply := func(volume.Delta) error { return nil }
+		if into != nil {
+			into.keys, apply = map[[16]byte]uint64{}, into.apply
+		}
+		found, err := restore.ReadShipped(ctx, store, v.opt.KeyFile, apply)
+		switch v.ShippedReadable = err == nil; {
+		case err == nil:
+			return found, nil
+		case !restore.LacksObjects(err):
+			return nil, fmt.Errorf("verify the shipped data: %w", err)
+		case err.Error() == previous || attempt == maxAttempts:
+			return nil, fmt.Errorf("%w: %w", errUnrestorable, err)
+		}
+		previous = err.Error()
+	}
+}
+
+// compareShipped also compares the shipped data with a stopped single-node store.
 func (v *verifier) compareShipped(ctx context.Context, store pool.Store) error {
 	local := v.s.Local
-	if local == nil || local.Shipping.Shipper() == nil || local.Shipping.Pool.ID != v.pool.ID {
-		return nil
-	}
 	for attempt := 1; ; attempt++ {
 		if err := local.Shipping.Shipper().Settle(ctx); err != nil {
 			return err
 		}
-		position := local.OSD.LoggedTo()
-		found, _, err := shipping.Find(ctx, store, v.opt.KeyFile)
+		position, shipped := local.OSD.LoggedTo(), &digest{seed: maphash.MakeSeed()}
+		found, err := v.readShipped(ctx, store, shipped)
 		if err != nil {
 			return err
-		}
-		shipped := &digest{maphash.MakeSeed(), map[[16]byte]uint64{}}
-		if err := found.Read(ctx, shipped.apply, func(int64, int64) {}); err != nil {
-			return fmt.Errorf("verify the shipped data: %w", err)
 		}
 		n, err := shipped.differences(ctx, local.OSD)
 		if err != nil {

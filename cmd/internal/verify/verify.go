@@ -51,9 +51,10 @@ type Report struct {
 
 	ForHealth *adminapi.PoolDamage `json:"-"` // nil if a chunk could not be checked, as without its key
 
-	Compared    bool  `json:"shipped_compared"` // the shipped data was compared with the store
-	ShippedKeys int   `json:"shipped_keys"`     // in the shipped data
-	ShippedErr  error `json:"-"`                // why the shipped data is unreadable or differs
+	ShippedReadable bool  `json:"shipped_readable"` // a restore can read the shipped metadata and small messages
+	Compared        bool  `json:"shipped_compared"` // the shipped data was compared with the store
+	ShippedKeys     int   `json:"shipped_keys"`     // in the shipped data
+	ShippedErr      error `json:"-"`                // why the shipped data is unreadable or differs
 }
 
 // fileExtent is an extent in the pool.
@@ -108,7 +109,7 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	if err := s.Client.EmptyOutside(ctx); err != nil {
 		return nil, err
 	}
-	v.ShippedErr = v.compareShipped(ctx, store)
+	v.ShippedErr = v.checkShipped(ctx, store)
 	if s.Local != nil {
 		if err := s.Local.Shipping.RetainedChunks(ctx, open, opt.KeyFile, func(id objstore.ChunkID) { v.referenced[pool.Name(id)] = true }); err != nil {
 			return nil, fmt.Errorf("find the bodies of the retained history: %w", err)

@@ -104,6 +104,7 @@ var released = []sample{
 	pin(UpgradeStatus, "upgrade status"),
 	pin(UpgradeEnable, "upgrade enable"),
 	pin(ShipForked, "ship report forked"),
+	pin(ShipVerified, "ship report verified --cause=lost --repair=true"),
 	pin(ShipReplaced, "ship report replaced"),
 	pin(BackupResult, "backup report result /backup full"),
 	pin(BackupRunning, "backup report running /backup mx1 5m0s"),

@@ -79,8 +79,10 @@ func exactOption[T any](name string, field **T, c codec[T]) param {
 	return p
 }
 
+var boolean = codec[bool]{strconv.FormatBool, func(s string) (bool, error) { return s == "true", nil }}
+
 func force(field *bool) param {
-	return option(forceOption, field, codec[bool]{strconv.FormatBool, func(s string) (bool, error) { return s == "true", nil }})
+	return option(forceOption, field, boolean)
 }
 
 func pointer[T any](c codec[T]) codec[*T] {

@@ -12,6 +12,7 @@ var (
 	ShipReport      = declare[Lag](Spec{Name: "ship report", Access: AnyClient})
 	ShipForked      = declareBare(Spec{Name: "ship report forked", Access: AnyClient})
 	ShipReplaced    = declareBare(Spec{Name: "ship report replaced", Access: AnyClient})
+	ShipVerified    = declare[ShippedDamage](Spec{Name: "ship report verified", Access: AnyClient})
 	UncoveredReport = declare[Uncovered](Spec{Name: "ship report uncovered", Access: AnyClient})
 )
 
@@ -55,6 +56,16 @@ type Lag struct{ Lag time.Duration }
 
 func (r *Lag) params() []param {
 	return []param{arg(&r.Lag, duration(notNegative, "shipping lag: %q is not a duration"))}
+}
+
+// ShippedDamage says why a restore cannot read the shipped data. It is zero if a restore can.
+type ShippedDamage struct {
+	Cause  string `json:"cause"`
+	Repair bool   `json:"repair"` // the shipper must upload the store again
+}
+
+func (r *ShippedDamage) params() []param {
+	return []param{option("cause", &r.Cause, shortened()), option("repair", &r.Repair, boolean)}
 }
 
 // Uncovered reports how many files log shipping leaves out.

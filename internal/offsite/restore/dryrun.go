@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
@@ -31,22 +30,6 @@ func withoutBodies(d volume.Delta) volume.Delta {
 		}
 	}
 	return d
-}
-
-// CheckMetadata reads the newest metadata and small messages of a location as a restore does.
-// Unlike a dry run, it needs no temporary space and does not check large bodies.
-func CheckMetadata(ctx context.Context, from, keyFile string) error {
-	location, open, err := shipping.OpenLocation(ctx, from)
-	if err != nil {
-		return err
-	}
-	r := &driver{opt: Options{From: from, KeyFile: keyFile, Progress: noProgress, Log: slog.New(slog.DiscardHandler)}}
-	s, err := r.find(ctx, location, open)
-	if err != nil {
-		return err
-	}
-	_, err = s.read(ctx, 0, func(int, volume.Delta) error { return nil })
-	return err
 }
 
 var errReadAgain = errors.New("the store may have deleted bodies meanwhile")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/simsync"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -89,6 +90,21 @@ func (c *AboutCache) refresh(ctx context.Context) error {
 		c.version, c.users, c.rest, c.encoded = version, about.S3, rest, encoded
 	}
 	return err
+}
+
+// damaged implements ship.Options.Damaged with the status that Encode has read.
+func (c *AboutCache) damaged(ctx context.Context, replaced bool) (bool, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if replaced && c.backups.ShippedDamage != "" {
+		ctx, cancel := context.WithTimeout(ctx, lagReportTime)
+		defer cancel()
+		if err := moncmd.ShipVerified.Send(ctx, c.Users, moncmd.ShippedDamage{}, &moncmd.None{}); err != nil {
+			return false, err
+		}
+		c.backups.ShippedDamage, c.backups.ShippedRepair = "", false
+	}
+	return c.backups.ShippedRepair, nil
 }
 
 // Find reads the manifest in a pool.

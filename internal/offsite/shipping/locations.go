@@ -125,13 +125,23 @@ func (l *locationBook) noteUpkeep(ctx context.Context, verified verification, lo
 	return writeRootAttr(ctx, l.client, locationPrefix+l.id, l.record)
 }
 
+// shippedPath and a pool's name are the Path of shipped data.
+const shippedPath = "the shipped data of pool "
+
+// ShippedPool returns the pool that a cluster's log shipper has recorded, or "".
+func ShippedPool(ctx context.Context, c *client.Client) (string, error) {
+	var r locationRecord
+	err := readRootAttr(ctx, c, locationPrefix+"shipped", &r)
+	return strings.TrimPrefix(r.Path, shippedPath), err
+}
+
 // Location describes the keys that the shipped data needs. Unless ok, they are not known yet.
 func (s *Shipping) Location() (l accountkeys.BackupLocation, ok bool) {
 	shipper := s.Shipper()
 	if shipper == nil || shipper.WrappedBy() == (seal.MasterID{}) {
 		return accountkeys.BackupLocation{Shipped: true}, false
 	}
-	return accountkeys.BackupLocation{Path: "the shipped data of pool " + s.Pool.Name, Key: shipper.WrappedBy().String(), Oldest: shipper.Oldest(), Shipped: true}, true
+	return accountkeys.BackupLocation{Path: shippedPath + s.Pool.Name, Key: shipper.WrappedBy().String(), Oldest: shipper.Oldest(), Shipped: true}, true
 }
 
 // RecordShipped makes BackupLocations list the Location of a cluster's log shipper.

@@ -234,6 +234,7 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log, Release: releaser(src),
 		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) }, Clock: src.OSD.RetentionClock(),
 		Chunks: chunkSource{localOSD{src.OSD}, src}, Resume: func() bool { return src.Map().Allows(objstore.FeatureHistory) },
+		Damaged: src.About.damaged,
 	})
 	s.osd, s.covered = src.OSD, newCoverage(src, shipper)
 	s.measureLag(src, shipper.Behind)
