@@ -29,6 +29,7 @@ var (
 		DefaultMaxAgeSeconds int64
 		ExpectedSince        time.Time
 		Needed               bool
+		UncopiedKey          string
 
 		ShippedDamage string
 		ShippedRepair bool

@@ -15,6 +15,7 @@ const (
 	keyFailedBackups  = db.PrefixRecord + "backup/failed"
 	keyExpectedBackup = db.PrefixRecord + "backup/expected"
 	keyNeededBackup   = db.PrefixRecord + "backup/needed"
+	keyUncopiedKey    = db.PrefixRecord + "backup/key"
 )
 
 // reportBackupResult records how a backup job has ended.
@@ -79,6 +80,18 @@ func redateNeed(ctx context.Context, m *Monitor) error {
 	future, err := backupNeeded(ctx, m, &BackupRun{Began: m.now()})
 	if future {
 		_, err = needBackup(m, ctx, moncmd.None{})
+	}
+	return err
+}
+
+func reportUncopiedKey(m *Monitor, ctx context.Context, req moncmd.UncopiedKey) (none moncmd.None, _ error) {
+	return none, db.WriteRecord(ctx, database{m}, keyUncopiedKey, req)
+}
+
+func readUncopiedKey(ctx context.Context, m *Monitor, b *BackupStatus) error {
+	key, err := db.ReadRecord[moncmd.UncopiedKey](ctx, database{m}, keyUncopiedKey, clientv3.WithSerializable())
+	if key != nil {
+		b.UncopiedKey = key.ID
 	}
 	return err
 }

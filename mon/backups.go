@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/terminal"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
@@ -155,7 +156,7 @@ func (m *Monitor) readBackups(ctx context.Context, opts ...clientv3.OpOption) (*
 		b.Needed, err = backupNeeded(ctx, m, b.LastComplete)
 	}
 	if err == nil {
-		err = readShippedDamage(ctx, m, b)
+		err = cmp.Or(readShippedDamage(ctx, m, b), readUncopiedKey(ctx, m, b))
 	}
 	if err != nil {
 		return b, err
@@ -192,6 +193,10 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 	if b.Needed {
 		st.Add(HealthCheck{Code: "BACKUP_MISSING", Severity: HealthWarn, Summary: "migrated mail has no backup", Detail: []string{
 			"the backups of the old storage no longer cover the moved accounts, and no complete backup of the store began after they moved"}})
+	}
+	if b.UncopiedKey != "" {
+		st.Add(HealthCheck{Code: "KEY_COPY_OLD", Severity: HealthWarn, Summary: "the checked copy of the key file is out of date", Detail: []string{
+			"it lacks master key " + terminal.Escape(b.UncopiedKey) + ", which a restore needs for new and rewrapped accounts"}})
 	}
 	if err != nil || cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds) > 0 {
 		status.CheckBackups(st, b, m.now())

@@ -159,6 +159,7 @@ var handlers = []handler{
 	handle(moncmd.BackupRunning, reportRunningBackup),
 	handle(moncmd.BackupExpected, expectBackups),
 	handle(moncmd.ShipVerified, reportShippedDamage),
+	handle(moncmd.BackupKey, reportUncopiedKey),
 	handle(moncmd.BackupNeeded, needBackup),
 	handle(moncmd.BackupForked, reportForkedBackup), // before BackupReport
 	handle(moncmd.BackupReport, (*Monitor).cmdBackupReport),

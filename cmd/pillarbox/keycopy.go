@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/accountkeys"
 	"pillarbox/internal/audit"
 	"pillarbox/internal/core/plural"
@@ -31,6 +32,9 @@ func keyCheckCopy(c *cli.Context, args []string) (err error) {
 	n, err := accountkeys.CheckCopy(c.String("key-file"), duplicate, args[1])
 	if err != nil {
 		return err
+	}
+	if _, err := query(c, admin.Selector{Path: args[1], Log: errorLog(c)}, (*admin.Store).ReportKeyCopied); err != nil {
+		warningLog(c).Warn("health may show KEY_COPY_OLD until the next backup", "err", err)
 	}
 	return errorOf(fmt.Fprintf(c.App.Writer, "the copy is complete; recorded %s\n", plural.Count(n, "master key", "master keys")))
 }

@@ -85,3 +85,22 @@ func Uncopied(point string, keys *seal.MasterKeys) (ids []string, _ error) {
 	}
 	return ids, nil
 }
+
+// LocationKey returns the master key that must wrap the key of a backup location or of shipped data:
+// the newest with a checked copy, so that this copy still opens them after a rotation. Without a
+// checked copy it returns the newest key. RootAttr reads an attribute of the store's root.
+func LocationKey(keys *seal.MasterKeys, rootAttr func(name string) ([]byte, error)) (*seal.MasterKey, error) {
+	if len(keys.List()) == 1 {
+		return keys.Newest(), nil
+	}
+	for _, key := range keys.List() {
+		_, err := rootAttr(CopiedAttrPrefix + key.String())
+		if err == nil {
+			return key, nil
+		}
+		if !errors.Is(err, unix.ENODATA) && !errors.Is(err, objstore.NoAttr) && !objstore.Gone(err) { // a new mirror has no root
+			return nil, fmt.Errorf("find the checked copy of the key file: %w", err)
+		}
+	}
+	return keys.Newest(), nil
+}

@@ -34,6 +34,7 @@ func TestBackupAndRestoreWarnings(t *testing.T) {
 	r.wantWarning(false, "key check-copy", backup...)
 	r.run(r.with("key", "rotate")...)
 	r.wantWarning(true, "key check-copy", backup...)
+	r.awaitText(r.printed("health", "detail", point), "KEY_COPY_OLD")
 
 	r.wantWarning(false, "surviving mail hosts", "restore", "--from", r.path("backups"), "--dry-run")
 	r.wantWarning(true, "surviving mail hosts", "restore", "--from", r.path("backups"), "--data", r.path("restored"))

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"slices"
@@ -25,7 +26,7 @@ func shipToCloud(t *testing.T) (r *restoreTest, point string, access []string) {
 	return r, point, access
 }
 
-func (r *restoreTest) awaitCode(code string, want bool) {
+func (r *restoreTest) awaitCheck(code string, want bool) {
 	r.t.Helper()
 	harness.Eventually(r.t, "a change of "+code, func() bool {
 		out := r.printed("health", "detail", "--conf", r.admin)()
@@ -45,8 +46,31 @@ func TestVerifyRepairsShippedLogOfCluster(t *testing.T) {
 	}))
 	verify := slices.Concat([]string{"verify", "cloud"}, access)
 	r.wantFailure("add --repair", verify...)
-	r.awaitCode("POOL_UNRESTORABLE", true)
+	r.awaitCheck("POOL_UNRESTORABLE", true)
 	r.wantFailure("will upload the store again", append(verify, "--repair", "--cache-dir", r.path("cache"))...)
-	r.awaitCode("POOL_UNRESTORABLE", false)
+	r.awaitCheck("POOL_UNRESTORABLE", false)
 	r.run(r.with("restore", "--dry-run", "--from", r.path("cloud.json"))...)
+}
+
+func TestCheckedKeyCopySurvivesRotation(t *testing.T) {
+	r, point, access := shipToCloud(t)
+	checkCopy := func() {
+		keys, err := os.ReadFile(r.path("keys"))
+		r.must(err)
+		r.must(os.WriteFile(r.path("copy"), keys, 0o600))
+		check := r.command("admin", "key", "check-copy", "--key-file", r.path("keys"), "-", point)
+		check.Stdin = bytes.NewReader(keys)
+		r.must(check.Run())
+	}
+	checkCopy()
+	_, list, _ := strings.Cut(r.run(r.with("key", "ls")...), "\n")
+	r.run(r.with("key", "rotate")...)
+	r.awaitCheck("KEY_COPY_OLD", true)
+	r.run(append([]string{"backup", "--to", r.path("backups"), "--work-dir", r.path("work")}, access...)...)
+	for _, location := range []string{"backups", "cloud.json"} {
+		r.run("restore", "--dry-run", "--from", r.path(location), "--key-file", r.path("copy"))
+	}
+	r.wantFailure("check-copy", r.with("key", "forget", "--abandon-backups", strings.Fields(list)[0], point)...)
+	checkCopy()
+	r.awaitCheck("KEY_COPY_OLD", false)
 }

@@ -18,6 +18,7 @@ import (
 	"pillarbox/internal/daemon"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/mirror"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -150,4 +151,10 @@ func (c *cluster) backup(ctx context.Context, opt BackupOptions, progress Backup
 		BackupRequest: opt.BackupRequest, Conf: self.Dir, Dir: opt.WorkDir, Stack: opt.Access,
 		Progress: progress.Writing, Copying: progress.Copying,
 	})
+}
+
+// ReportKeyCopied ends health's warning about the copy of the key file. If the checked file was itself
+// out of date, the next backup or the shipper raises the warning again.
+func (s *Store) ReportKeyCopied(ctx context.Context) (none struct{}, _ error) {
+	return none, shipping.ReportUncopiedKey(ctx, s.Command, "")
 }

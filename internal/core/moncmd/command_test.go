@@ -109,6 +109,7 @@ var released = []sample{
 	pin(BackupResult, "backup report result /backup full"),
 	pin(BackupRunning, "backup report running /backup mx1 5m0s"),
 	pin(BackupExpected, "backup report expected"),
+	pin(BackupKey, "backup report key --id=0123"),
 	pin(BackupNeeded, "backup report needed"),
 	pin(BackupVerified, "backup report verified 3s"),
 	pin(ShipReport, "ship report 3s"),

@@ -9,6 +9,7 @@ var (
 	BackupReport    = declare[Backup](Spec{Name: "backup report", Access: AnyClient}).checked(checkBackup)
 	BackupForked    = declareBare(Spec{Name: "backup report forked", Access: AnyClient})
 	BackupVerified  = declare[Lag](Spec{Name: "backup report verified", Access: AnyClient})
+	BackupKey       = declare[UncopiedKey](Spec{Name: "backup report key", Access: AnyClient})
 	ShipReport      = declare[Lag](Spec{Name: "ship report", Access: AnyClient})
 	ShipForked      = declareBare(Spec{Name: "ship report forked", Access: AnyClient})
 	ShipReplaced    = declareBare(Spec{Name: "ship report replaced", Access: AnyClient})
@@ -57,6 +58,13 @@ type Lag struct{ Lag time.Duration }
 func (r *Lag) params() []param {
 	return []param{arg(&r.Lag, duration(notNegative, "shipping lag: %q is not a duration"))}
 }
+
+// UncopiedKey names a master key that the checked copy of the key file lacks. It is zero if the copy is current.
+type UncopiedKey struct {
+	ID string `json:"id"`
+}
+
+func (r *UncopiedKey) params() []param { return []param{option("id", &r.ID, shortened())} }
 
 // ShippedDamage says why a restore cannot read the shipped data. It is zero if a restore can.
 type ShippedDamage struct {

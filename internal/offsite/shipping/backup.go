@@ -1,6 +1,7 @@
 package shipping
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +14,6 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
-	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
 	"pillarbox/osd"
 )
@@ -88,7 +88,9 @@ func (s *backupSource) ReadChunk(ctx context.Context, id objstore.ChunkID, off u
 func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, progress func(done, total int64)) (*adminapi.BackupReport, error) {
 	began := time.Now()
 	store.outages = &outages{byPool: map[string]outage{}}
-	keys, err := seal.ReadKeys(req.KeyFile)
+	keys, err := readLocationKeys(req.KeyFile, func(name string) ([]byte, error) {
+		return store.Client.GetXattr(ctx, objstore.VolumeRoot(objstore.RootVolume), name)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +99,7 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		return nil, err
 	}
 	book := &locationBook{client: store.Client, path: req.To}
-	owner, err := book.admit(ctx, location, keys, req)
+	owner, err := book.admit(ctx, location, keys.MasterKeys, req)
 	if err != nil {
 		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
 	}
@@ -112,7 +114,7 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 		}
 	}()
 	backups, b, err := store.writeVerified(ctx, ship.BackupOptions{
-		Store: location, Keys: keys, FSID: owner, About: store.About.Encode, Writer: store.Dir,
+		Store: location, Keys: keys.MasterKeys, FSID: owner, About: store.About.Encode, Writer: store.Dir,
 		Bookmarks: book, Full: req.Full, Progress: progress, Log: store.Log,
 	}, verifier)
 	if errors.Is(err, ship.ErrForked) {
@@ -124,13 +126,19 @@ func Backup(ctx context.Context, store BackupStore, req adminapi.BackupRequest, 
 	if err != nil {
 		return nil, classify(fmt.Errorf("back up to %s: %w", req.To, err))
 	}
+	if keys.uncopied != "" && uncopiedKey(ctx, store.Client, keys.uncopied) == "" { // it was checked during the backup
+		keys.uncopied = ""
+	}
+	if err := keys.report(ctx, store.About.Users, store.About.uncopiedKey()); err != nil {
+		store.Log.Warn("health will not show whether the key file has a checked copy", "err", err)
+	}
 	report := reportOf(b)
 	report.Verification = &verifier.report
 	if skipped := SkippedGroups(b); skipped != nil { // it does not count as a backup for health or pruning
 		err = fault.Damaged.Errorf("%w; all other mail is backed up; see 'pillarbox health detail'", skipped)
 	} else {
 		key := keys.Newest().String()
-		store.announce(ctx, report, began, key, verifier.verification)
+		store.announce(ctx, report, began, cmp.Or(keys.uncopied, key), verifier.verification)
 		err = store.prune(ctx, book, backups, req, report, key)
 	}
 	if cause := store.outages.causes(); cause != nil && b.Unreadable > 0 {

@@ -5,6 +5,7 @@ package shipping
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -231,10 +232,14 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 		}
 	}
 	shipper := ship.Start(ctx, src.Log, ship.Options{
-		Store: store, State: s.state, Bodies: src.Bodies, About: src.About.Encode, FSID: src.FSID, Log: s.log, Release: releaser(src),
-		Keys: func() (*seal.MasterKeys, error) { return seal.ReadKeys(src.KeyFile) }, Clock: src.OSD.RetentionClock(),
+		Store: store, State: s.state, Bodies: src.Bodies, FSID: src.FSID, Log: s.log, Release: releaser(src),
+		About: func(ctx context.Context) (json.RawMessage, error) { return src.describe(ctx, s.log) },
+		Keys: func() (*seal.MasterKeys, error) {
+			keys, err := src.keys(context.WithoutCancel(ctx))
+			return keys.MasterKeys, err
+		},
 		Chunks: chunkSource{localOSD{src.OSD}, src}, Resume: func() bool { return src.Map().Allows(objstore.FeatureHistory) },
-		Damaged: src.About.damaged,
+		Damaged: src.About.damaged, Clock: src.OSD.RetentionClock(),
 	})
 	s.osd, s.covered = src.OSD, newCoverage(src, shipper)
 	s.measureLag(src, shipper.Behind)

@@ -39,6 +39,8 @@ type BackupStatus struct {
 	ExpectedSince time.Time `json:"expected_since,omitzero"`
 	// Needed means that no complete backup began after the last migration. It is false if the maximum age is off.
 	Needed bool `json:"needed,omitempty"`
+	// UncopiedKey is a master key that was added after the last 'key check-copy'.
+	UncopiedKey string `json:"uncopied_key,omitempty"`
 
 	// ShippedDamage is why 'verify' could not read the shipped data. With ShippedRepair, the shipper replaces that data.
 	ShippedDamage string `json:"shipped_damage,omitempty"`
