@@ -26,11 +26,11 @@ var harmless = map[string]string{
 	"it removes a copy only after it has stored another": `retire, osd in, osd out, osd reweight, osd crush reweight, osd crush move,
 		osd crush set-device-class, osd crush rm-device-class, pool set, pool migrate, tier set, compression convert, balancer on,
 		balancer off, scrub, key rewrap, skip-uids`,
-	"it gives up a disk only behind the guard of 'osd rm'":               `setup`,
-	"it removes only caches, its own files or unreferenced chunks":       `warmup, bench, pool check, verify, fsck`,
-	"the other server or site keeps its mail until a guarded command":    `failover, promote, demote, replicate, osd`,
-	"it deletes as a user does, subject to the trash and to holds":       `up, mount, s3, import, image rm, dashboard`,
-	"it expires only deleted mail, after the retention that it is given": `backup prune, ship, hold set`,
+	"it gives up a disk only behind the guard of 'osd rm'":                  `setup`,
+	"it removes only caches, its own files, or unreferenced or lost chunks": `warmup, bench, pool check, verify, fsck`,
+	"the other server or site keeps its mail until a guarded command":       `failover, promote, demote, replicate, osd`,
+	"it deletes as a user does, subject to the trash and to holds":          `up, mount, s3, import, image rm, dashboard`,
+	"it expires only deleted mail, after the retention that it is given":    `backup prune, ship, hold set`,
 }
 
 func TestEveryCommandIsGuardedOrHarmless(t *testing.T) {

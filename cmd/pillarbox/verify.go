@@ -31,13 +31,14 @@ func verifyCommand() *cli.Command {
 			&cli.BoolFlag{Name: "remove", Usage: "with --data: remove orphaned objects that are at least a week old"},
 			&cli.BoolFlag{Name: "overwritten", Usage: "list encrypted files that were damaged by a reload of an older mount"},
 			&cli.BoolFlag{Name: "repair", Usage: "upload missing and damaged bodies again"},
+			&cli.BoolFlag{Name: "salvage-mdbox", Usage: "with --repair: give up the lost parts of mdbox files, and rewrite the files with their intact messages; stop Dovecot on all hosts first"},
 			&cli.StringFlag{Name: "cache-dir", Usage: "with --repair: a mount's disk cache `DIR`, or off (default: from this host's settings)"},
 			&cli.StringFlag{Name: "from", Usage: "with --repair: `LOCATION` of the backups, or off (default: from this host's settings)"},
 			formatFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			if !c.Bool("repair") && (c.IsSet("cache-dir") || c.IsSet("from")) {
-				return usageError("--cache-dir and --from need --repair")
+			if !c.Bool("repair") && (c.IsSet("cache-dir") || c.IsSet("from") || c.Bool("salvage-mdbox")) {
+				return usageError("--salvage-mdbox, --cache-dir and --from need --repair")
 			}
 			if c.Bool("overwritten") {
 				return runVerifyOverwritten(c)
@@ -76,7 +77,7 @@ func runVerify(c *cli.Context, name string) (err error) {
 	const step = "reading the bodies"
 	progress := startProgress(c.App.ErrWriter, step)
 	r.Report, err = verify.Run(c.Context, s, verify.Options{
-		Pool: name, KeyFile: opt.Stack.KeyFile, Remove: c.Bool("remove"), Repair: sources,
+		Pool: name, KeyFile: opt.Stack.KeyFile, Remove: c.Bool("remove"), Repair: sources, Salvage: c.Bool("salvage-mdbox"),
 		Progress: func(n int) { progress.show(step+": "+plural.Count(n, "chunk", "chunks"), 0, 0) },
 		Damaged: func(d verify.Damage) {
 			if c.String("format") == "json" {
@@ -124,6 +125,9 @@ type verifyResult struct {
 
 func verifySummary(r *verify.Report) string {
 	var w strings.Builder
+	for _, s := range r.Salvaged {
+		fmt.Fprintf(&w, "%s: saved %s, and kept the damaged file beside it; run 'doveadm force-resync' for its user\n", terminal.Quote(s.Path), plural.Count(s.Messages, "intact message", "intact messages"))
+	}
 	switch {
 	case r.ShippedErr != nil:
 		fmt.Fprintln(&w, terminal.Escape(r.ShippedErr.Error()))

@@ -28,6 +28,7 @@ type Options struct {
 	KeyFile  string
 	Remove   bool     // delete old orphaned objects; only in a stopped store
 	Repair   *Sources // nil only checks
+	Salvage  bool     // rewrite the mdbox files that remain damaged; Dovecot must be stopped
 	Damaged  func(Damage)
 	Progress func(chunks int)
 }
@@ -43,11 +44,12 @@ type Damage struct {
 
 // Report is the result of Run.
 type Report struct {
-	Chunks   int       `json:"chunks"`
-	Bytes    uint64    `json:"bytes"`
-	Bad      int       `json:"bad_chunks"` // after any repair
-	Orphans  int       `json:"orphaned_objects"`
-	Repaired *Repaired `json:"repaired,omitempty"`
+	Chunks   int        `json:"chunks"`
+	Bytes    uint64     `json:"bytes"`
+	Bad      int        `json:"bad_chunks"` // after any repair
+	Orphans  int        `json:"orphaned_objects"`
+	Repaired *Repaired  `json:"repaired,omitempty"`
+	Salvaged []Salvaged `json:"salvaged,omitempty"`
 
 	ForHealth *adminapi.PoolDamage `json:"-"` // nil if a chunk could not be checked, as without its key
 
@@ -73,12 +75,13 @@ type verifier struct {
 	shipped    *ship.Found     // set with Compared
 	repairer   *repairer       // set with Options.Repair
 	unrepaired []fileExtent
+	mdboxes    map[string][]lostExtent // to salvage, by path
 	trashed    trashIndex
 }
 
 // Run reads every body that the store has in an external pool.
 func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
-	v := &verifier{tree: newTree(s), opt: opt, pool: s.Client.Map().PoolNamed(opt.Pool), referenced: map[string]bool{}}
+	v := &verifier{tree: newTree(s), opt: opt, pool: s.Client.Map().PoolNamed(opt.Pool), referenced: map[string]bool{}, mdboxes: map[string][]lostExtent{}}
 	if v.pool == nil || v.pool.Outside == nil {
 		return nil, fault.Usage.Errorf("there is no external pool %q", opt.Pool)
 	}
@@ -103,6 +106,7 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	if err := v.repairPending(ctx); err != nil {
 		return nil, err
 	}
+	v.salvageAll(ctx)
 	if s.Local != nil && v.ForHealth != nil { // the stopped store saves this for its next start
 		s.Store.SetFailedReads(v.pool.ID, v.ForHealth.Reads)
 	}
@@ -127,13 +131,17 @@ func (v *verifier) moved(ctx context.Context, ino objstore.Ino, e objstore.Exten
 	return objstore.Gone(err) || err == nil && !slices.ContainsFunc(now, func(n objstore.Extent) bool { return n.Chunk == e.Chunk })
 }
 
+func (v *verifier) inPool(e objstore.Extent) bool {
+	return e.Kind == objstore.Pooled && e.Chunk.Pool() == v.pool.ID
+}
+
 func (v *verifier) file(ctx context.Context, ino objstore.Ino, path string) error {
 	for extents, err := range v.extents(ctx, ino) {
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		for _, e := range extents {
-			if e.Kind != objstore.Pooled || e.Chunk.Pool() != v.pool.ID {
+			if !v.inPool(e) {
 				continue
 			}
 			v.referenced[pool.Name(e.Chunk)] = true
@@ -163,6 +171,8 @@ func (v *verifier) check(ctx context.Context, e fileExtent, repair bool) error {
 	case v.moved(ctx, e.ino, e.Extent):
 	case repair && !errors.Is(err, objstore.NoKey):
 		v.unrepaired = append(v.unrepaired, e)
+	case v.opt.Salvage && errors.Is(err, objstore.Corrupt) && storageFile.MatchString(e.path):
+		v.mdboxes[e.path] = append(v.mdboxes[e.path], lostExtent{e, err})
 	default:
 		v.report(ctx, e, err)
 	}
