@@ -38,9 +38,12 @@ type admin struct {
 	unusable   *osdNode              // its disk was rolled back
 }
 
+func (s *simulation) newAdmin() *admin {
+	return &admin{simulation: s, rng: stream(s.opt.Seed, "admin"), stopped: map[*osdNode]bool{}, mail: ledger{}, files: map[digest]storedFile{}}
+}
+
 func (s *simulation) runAdmin() {
-	a := &admin{simulation: s, rng: stream(s.opt.Seed, "admin"), stopped: map[*osdNode]bool{}, mail: ledger{}, files: map[digest]storedFile{}}
-	plan := s.cfg.Admin
+	a, plan := s.newAdmin(), s.cfg.Admin
 	if plan.Standby {
 		s.cfg.StandbyOSDs = 1
 		a.standby = s.newStandby()

@@ -53,7 +53,7 @@ func (s *simulation) runBackup(req adminapi.BackupRequest) (*adminapi.BackupRepo
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
 	report, err := daemon.BackUp(ctx, daemon.BackupOptions{
-		BackupRequest: req, Conf: b.conf, Dir: s.path("mirror"), Stack: stack.Options{KeyFile: s.keyFile(), Log: log},
+		BackupRequest: req, Conf: b.conf, Dir: s.path("mirror"), Stack: stack.Options{KeyFile: s.keyFile(), Pools: s.pools, Log: log},
 		Progress: ignoreProgress,
 	})
 	if ctx.Err() != nil {

@@ -115,7 +115,7 @@ func command[Req any](s *simulation, c moncmd.Command[Req], req Req) (line strin
 
 // healthy returns the first health check that a cluster without faults should not have.
 func (s *simulation) healthy() error {
-	return s.healthyExcept(func(mon.HealthCheck) bool { return false })
+	return s.healthyExcept(func(c mon.HealthCheck) bool { return s.cfg.Bucket && c.Code == "POOL_NO_REDUNDANCY" })
 }
 
 // healthyInUse also allows damage to an orphaned chunk, which stays while the mount that wrote it runs.

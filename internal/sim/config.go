@@ -26,6 +26,7 @@ type config struct {
 	Affinity float64 // the probability that a worker uses its host's own account
 
 	StallsOnly bool // see injectStalls
+	Bucket     bool // see bucketAdmin
 
 	Admin adminPlan // zero in a run whose faults all heal
 }
@@ -60,9 +61,12 @@ func drawConfig(seed uint64) config {
 	c.History = chance(r, 0.8)
 	c.Shipped = c.StandbyOSDs == 0 && chance(r, 0.3)
 	c.Losses = c.History && chance(r, 0.9)
-	if seed%adminEvery == 0 {
+	switch {
+	case seed%bucketEvery == 0:
+		c.planBucket(stream(seed, "plan"))
+	case seed%adminEvery == 0:
 		c.planAdmin(stream(seed, "plan"))
-	} else if seed%stallsEvery == 0 {
+	case seed%stallsEvery == 0:
 		c.StallsOnly, c.Timeout, c.StandbyOSDs = true, 30*time.Second, 0
 	}
 	return c
@@ -88,6 +92,11 @@ func (c config) clusterMap() *objstore.Map {
 	}
 	for id, server := range c.Admin.Servers {
 		m.OSDs[id].Host = fmt.Sprint("storage", server)
+	}
+	if c.Bucket {
+		for i := range m.Pools {
+			m.Pools[i].Size, m.Pools[i].MinSize = 1, 1
+		}
 	}
 	if c.TwoServers {
 		placeOnTwoServers(m)

@@ -41,7 +41,7 @@ type process struct {
 // startProcess waits until the cluster lets a new mount start.
 func (s *simulation) startProcess(name string, opt stack.Options) *process {
 	p := &process{sim: s, name: name, dir: s.enroll(pki.Client, name), opt: opt, files: map[*file]struct{}{}, stopTiering: func() {}}
-	p.opt.KeyFile, p.opt.Log = s.keyFile(), s.trace.logger(name)
+	p.opt.KeyFile, p.opt.Pools, p.opt.Log = s.keyFile(), s.pools, s.trace.logger(name)
 	p.ctx, p.cancel = context.WithCancel(s.ctx)
 	p.stack.Store(p.connect(nil))
 	return p

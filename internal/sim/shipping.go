@@ -5,17 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"pillarbox/internal/core/moncmd"
-	"pillarbox/internal/core/simpool"
 	"pillarbox/internal/daemon"
 	"pillarbox/internal/sim/simnet"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
-	"pillarbox/objstore/pool"
-	"pillarbox/objstore/pool/dirpool"
-	"pillarbox/objstore/pool/poolconf"
 )
 
 const shipperName = "client.ship"
@@ -26,19 +23,9 @@ func (s *simulation) startShipping() (finish func()) {
 	if !s.cfg.Shipped {
 		return func() {}
 	}
-	simpool.Types = map[string]pool.Type{"dir": {
-		Settings: map[string]pool.Setting{"prefix": {}},
-		Open: func(_ context.Context, settings map[string]string) (pool.Store, error) {
-			return dirpool.New(s.mkdir("bucket", settings["prefix"])), nil
-		},
-	}}
-	const settings = `{"type": "dir"}`
-	file, r := s.path("cloud.json"), stream(s.opt.Seed, shipperName)
-	s.must("write the pool file", os.WriteFile(file, []byte(settings), 0o600))
-	s.must(command(s, moncmd.PoolCreate, moncmd.NewPool{Name: "cloud", External: settings}))
-	s.must(command(s, moncmd.SetFlag, moncmd.Flag{Name: objstore.FlagShipped}))
+	pools, r := s.createBucket(new(atomic.Bool)), stream(s.opt.Seed, shipperName)
 	opt := daemon.ShipperOptions{
-		Conf: s.enroll(pki.Client, shipperName), Dir: s.path("shipper"), KeyFile: s.keyFile(), Pools: poolconf.Files{"cloud": file},
+		Conf: s.enroll(pki.Client, shipperName), Dir: s.path("shipper"), KeyFile: s.keyFile(), Pools: pools,
 		Log: s.trace.logger(shipperName), NoSocket: true,
 	}
 	ctx, stop := context.WithCancel(s.ctx)
@@ -61,7 +48,7 @@ func (s *simulation) startShipping() (finish func()) {
 		s.awaitShipped(time.Now())
 		stop()
 		<-ended
-		to := s.restoreAccount(file, a.name)
+		to := s.restoreAccount(pools[bucketPool], a.name)
 		s.must("read the shipped files", errors.Join(s.checkRestored(expected, to), os.RemoveAll(to)))
 		s.must(command(s, moncmd.UnsetFlag, moncmd.Flag{Name: objstore.FlagShipped}))
 		s.trace.count("restores of shipped data")

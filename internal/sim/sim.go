@@ -22,6 +22,7 @@ import (
 	"pillarbox/internal/sim/simnet"
 	"pillarbox/mon"
 	"pillarbox/objstore"
+	"pillarbox/objstore/pool/poolconf"
 )
 
 const (
@@ -63,7 +64,8 @@ type simulation struct {
 	osds        []*osdNode
 	hosts       []*host
 	backups     backups
-	activity    chan activity // offered by each operation as it starts
+	pools       poolconf.Files // that hold bodies
+	activity    chan activity  // offered by each operation as it starts
 
 	diskFilled    atomic.Bool // a disk has been full, so NoSpace is explained
 	administering sync.Mutex  // held by a command that depends on the current map
@@ -94,9 +96,12 @@ func (s *simulation) run() {
 	s.phase("start")
 	s.startCluster()
 	s.createAccounts()
-	if s.opt.Seed%adminEvery == 0 {
+	switch {
+	case s.cfg.Bucket:
+		s.runBucketAdmin()
+	case s.opt.Seed%adminEvery == 0:
 		s.runAdmin()
-	} else {
+	default:
 		s.runFaults()
 	}
 	s.phase("passed")

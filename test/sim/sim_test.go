@@ -38,6 +38,9 @@ var (
 var fixedSeeds = []uint64{
 	1, 2, 3, 4, 5, 6,
 	13,    // only short stalls
+	23,    // backups during an outage lack mail that has moved into the bucket
+	46,    // a drill
+	138,   // a new shipper meets groups that were given up
 	84,    // a former member of a group survives beside a current one
 	112,   // an OSD's data device goes back
 	308,   // a site with a standby goes back

@@ -1,0 +1,70 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"sync/atomic"
+
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/simpool"
+	"pillarbox/objstore"
+	"pillarbox/objstore/pool"
+	"pillarbox/objstore/pool/dirpool"
+	"pillarbox/objstore/pool/poolconf"
+)
+
+const bucketPool = "cloud"
+
+var errProviderDown = fmt.Errorf("the provider is down: %w", objstore.Unavailable)
+
+// createBucket adds an external pool in a directory, and prepares the cluster for log shipping.
+// Its requests fail while down is set.
+func (s *simulation) createBucket(down *atomic.Bool) poolconf.Files {
+	simpool.Types = map[string]pool.Type{"dir": {
+		Settings: map[string]pool.Setting{"prefix": {}},
+		Open: func(_ context.Context, settings map[string]string) (pool.Store, error) {
+			return provider{dirpool.New(s.mkdir("bucket", settings["prefix"])), down}, nil
+		},
+	}}
+	const settings = `{"type": "dir"}`
+	file := s.path("cloud.json")
+	s.must("write the pool file", os.WriteFile(file, []byte(settings), 0o600))
+	s.must(command(s, moncmd.PoolCreate, moncmd.NewPool{Name: bucketPool, External: settings}))
+	s.must(command(s, moncmd.SetFlag, moncmd.Flag{Name: objstore.FlagShipped}))
+	return poolconf.Files{bucketPool: file}
+}
+
+// provider is a pool with outages.
+type provider struct {
+	pool.Store
+	down *atomic.Bool
+}
+
+func (p provider) Put(ctx context.Context, name string, data []byte) error {
+	if p.down.Load() {
+		return errProviderDown
+	}
+	return p.Store.Put(ctx, name, data)
+}
+
+func (p provider) Get(ctx context.Context, name string, off int64, b []byte) error {
+	if p.down.Load() {
+		return errProviderDown
+	}
+	return p.Store.Get(ctx, name, off, b)
+}
+
+func (p provider) Delete(ctx context.Context, names []string) error {
+	if p.down.Load() {
+		return errProviderDown
+	}
+	return p.Store.Delete(ctx, names)
+}
+
+func (p provider) List(ctx context.Context, from string) ([]pool.Object, string, error) {
+	if p.down.Load() {
+		return nil, "", errProviderDown
+	}
+	return p.Store.List(ctx, from)
+}
