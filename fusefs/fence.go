@@ -154,7 +154,7 @@ func (r *raw) guardName(thread uint32, dir objstore.Ino, name string) (context.C
 	if fenced == nil {
 		return pinned, nil
 	}
-	switch part, err := r.nameAmong(dir, "tmp", "new", "cur"); {
+	switch part, err := r.fs.NameAmong(r.ctx, dir, "tmp", "new", "cur"); {
 	case err != nil || part == "tmp":
 		return r.ctx, err
 	case part != "" && (kicked == nil || r.mayRollBack(thread, dir, name)):

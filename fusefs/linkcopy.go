@@ -46,11 +46,6 @@ func (r *raw) namesMaildirMessage(dir objstore.Ino, name string) (bool, error) {
 	if match := rsyncTemporary.FindStringSubmatch(name); match != nil {
 		name = match[1]
 	}
-	dirName, err := r.nameAmong(dir, "cur", "new")
+	dirName, err := r.fs.NameAmong(r.ctx, dir, "cur", "new")
 	return dirName != "" && volume.IsMessage(dirName, name), err
-}
-
-// nameAmong returns the name of a directory within an account if it is one of these, or else "".
-func (r *raw) nameAmong(dir objstore.Ino, names ...string) (string, error) {
-	return r.fs.NameAmong(r.ctx, dir, names...)
 }
