@@ -118,7 +118,7 @@ func (m *machine) restoreStore(ctx context.Context) error {
 	show := m.throttledProgress()
 	result, err := restore.Run(ctx, restore.Options{
 		From: m.opt.Bucket, KeyFile: m.opt.KeyFile, Pools: m.host.poolFiles("mount"), Cluster: target, Log: m.env.Log,
-		Force: true, // checkLost has run
+		Force:    true, // checkLost has run
 		Step:     func(activity string) { m.env.Progress("  " + activity) },
 		Progress: func(done, total int64) { show(fmt.Sprintf("%d of %d", done, total)) },
 	})
