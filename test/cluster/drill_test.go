@@ -30,6 +30,21 @@ func TestDrillLeavesIdleStoreAlone(t *testing.T) {
 	r.sameText(r.point, files)
 }
 
+func TestReplacedStoreDeletesNoBodies(t *testing.T) {
+	harness.Long(t)
+	r := newRestoreTest(bareCluster(t))
+	files, old := r.nodeInBucket()
+	r.stop(old)
+	r.run(r.with("restore", "--force", "--from", r.path("cloud.json"), "--data", r.path("restored"))...)
+
+	point, old := r.up("node", append([]string{"--ship", "off"}, r.pool...)...)
+	r.must(os.Truncate(point+"/"+sealedAccount+"/1", 0))
+	r.awaitLogText(old, "has taken this store over")
+	old.Kill()
+	point, _ = r.up("restored", r.pool...)
+	r.sameText(point, files)
+}
+
 // The two shippers keep no record in the cluster, so only the shipped bookmarks show the loss.
 func TestNextShipperInheritsBookmarks(t *testing.T) {
 	harness.Long(t)

@@ -21,7 +21,6 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/keep"
-	"pillarbox/objstore/pool"
 	"pillarbox/objstore/pool/poolconf"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
@@ -62,17 +61,19 @@ type Shipping struct {
 	opt       Options
 	log       *slog.Logger
 	state     *ship.State
+	paused    *ship.State   // of a directory whose shipping is off, if its pool can be read
 	suspended error         // why a directory that was shipped before is not shipped now
 	retention time.Duration // at the start; applies even while shipping is off or suspended
 
-	osd     *osd.OSD // set before shipper, like the next four
-	covered *coverage
-	asOf    func() time.Time
-	stopLag func()
-	meter   lagMeter
-	shipper atomic.Pointer[ship.Shipper]
-	armed   atomic.Bool // commits wait for the provider
-	bounded atomic.Bool // the backlog limit applies
+	osd       *osd.OSD // set before shipper, like the next four
+	covered   *coverage
+	asOf      func() time.Time
+	stopLag   func()
+	mayDelete func(context.Context) error // set by Start; nil if no shipped data needs the bodies
+	meter     lagMeter
+	shipper   atomic.Pointer[ship.Shipper]
+	armed     atomic.Bool // commits wait for the provider
+	bounded   atomic.Bool // the backlog limit applies
 }
 
 // Plan decides where a directory is shipped, before its OSD is opened.
@@ -88,6 +89,9 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 	case opt.Pool == Off:
 		if s.retention > 0 {
 			log.Warn("deleted bodies stay in external pools to protect the retained history; end this with --retention off --yes")
+		}
+		if err == nil && st.Claimed && files[st.Pool] != "" {
+			s.paused = st
 		}
 		return s, nil
 	case errors.Is(err, objstore.NotFound):
@@ -219,6 +223,9 @@ func (s *Shipping) WhileStarting(ctx context.Context, open poolconf.Opener, prep
 
 // Start begins shipping.
 func (s *Shipping) Start(ctx context.Context, src Source) error {
+	if s.paused != nil {
+		s.mayDelete = stillOwner(src, s.paused)
+	}
 	if !s.Enabled() {
 		return nil
 	}
@@ -242,6 +249,7 @@ func (s *Shipping) Start(ctx context.Context, src Source) error {
 		Damaged: src.About.damaged, Clock: src.OSD.RetentionClock(),
 	})
 	s.osd, s.covered = src.OSD, newCoverage(src, shipper)
+	s.mayDelete = shipper.Settle
 	s.measureLag(src, shipper.Behind)
 	s.shipper.Store(shipper)
 	return nil
@@ -330,29 +338,6 @@ func (s *Shipping) mayGrow() error {
 		return nil
 	}
 	return fmt.Errorf("%s pending for pool %s, the limit is %s: %w", humanize.IBytes(s.pending()), s.Pool.Name, humanize.IBytes(s.opt.Backlog), objstore.NoSpace)
-}
-
-// Guard returns a pool that deletes bodies only once the shipped data no longer
-// references them, and only while no other host has taken the store over.
-func (s *Shipping) Guard(store pool.Store) pool.Store {
-	if shipper := s.Shipper(); shipper != nil {
-		return guarded{store, shipper}
-	}
-	return store
-}
-
-type guarded struct {
-	pool.Store
-	shipper *ship.Shipper
-}
-
-func (g guarded) Delete(ctx context.Context, names []string) error {
-	ctx, cancel := context.WithTimeout(ctx, remoteTimeout)
-	defer cancel()
-	if err := g.shipper.Settle(ctx); err != nil {
-		return fmt.Errorf("before chunks are removed: %w", err)
-	}
-	return g.Store.Delete(ctx, names)
 }
 
 // Close ships what is left and stops.
