@@ -122,6 +122,7 @@ func followStoreRestore(h *host, g *guide) {
 	}
 	restoreAndMount("Restore a backup", "/srv/from-backup")
 	g.run("Restore from shipped data")
+	restoreAndMount("Restore from shipped data", "/srv/drill")
 	h.run("cd /etc/pillarbox\n" + g.take("Take missing bodies from a backup", "DIR", "/srv/from-both"))
 	h.run("rm -r /var/lib/pillarbox/store")
 	restoreAndMount("Restore from shipped data", "/var/lib/pillarbox/store")
