@@ -136,7 +136,8 @@ func runRebuild(c *cli.Context) error {
 	if opt.Cluster != nil || opt.Dir != "" {
 		text += skipUIDsAdvice(began)
 	}
-	if newStore := opt.Cluster != nil || opt.Copy || opt.Dir != "" && r.Pool == ""; newStore {
+	fromBackup := opt.Dir != "" && r.Pool == ""
+	if newStore := opt.Cluster != nil || opt.Copy || fromBackup; newStore {
 		text += "The original's backup location refuses this store. If the original is gone, run the backup once with --adopt.\n"
 	}
 	return errors.Join(rebuiltError(opt, r), showText(c, r, text))

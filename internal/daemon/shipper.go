@@ -148,9 +148,6 @@ func runShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		}
 	}()
 	s.mirror = mirror.New(s.osd, offsite.NewSource(s.cluster.Conns, cm), opt.Log)
-	if err := s.mirror.CheckHistory(dir.File(bookmarksFile), s.ship.Continues()); err != nil {
-		return err
-	}
 	backend := s.cluster.Backend()
 	backend.Follow = func(apply func(*objstore.Map)) {
 		s.cluster.Follow(func(cm *objstore.Map) { apply(cm); s.mirror.SetMap(cm) })
@@ -159,6 +156,10 @@ func runShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.reader.Close()) }()
+	rootAttr := func(name string) ([]byte, error) { return s.reader.Client.GetXattr(ctx, rootDir, name) }
+	if err := s.mirror.CheckHistory(dir.File(bookmarksFile), s.ship.Continues(), rootAttr); err != nil {
+		return err
+	}
 
 	exporter, err := metrics.Serve(opt.Metrics, opt.Log, metrics.Collector{Gather: s.gather, Log: opt.Log}, s.pools)
 	if err != nil {

@@ -72,3 +72,37 @@ func TestNextShipperInheritsBookmarks(t *testing.T) {
 	r.run(r.with("restore", "--from", r.path("cloud.json"), "--account", plainAccount, "--to", r.path("account"))...)
 	r.sameText(r.path("account"), files)
 }
+
+// A restored cluster has none of the shipped bookmarks, even if it has kept the FSID.
+func TestRestoredClustersContinueShipping(t *testing.T) {
+	harness.Long(t)
+	r := newRestoreTest(oneOSDCluster(t))
+	r.asAdmin("pool", "create", "cloud", "--type", "s3", "--config", r.path("cloud.json"))
+	files := map[string]string{}
+	serve := func(c *cluster, name string, flags ...string) {
+		c.asAdmin("set", "shipped")
+		shipper := c.start("ship", slices.Concat(r.with("ship", "--conf", c.admin, "--data", c.path("ship")), r.pool, flags)...)
+		c.shippedUntil(c.path("ship"), time.Now())
+		point, _ := c.mount("mx")
+		r.write(point+"/"+plainAccount, map[string]string{name: oldText(len(name), 3000)}, files)
+		c.shippedUntil(c.path("ship"), time.Now())
+		shipper.Kill()
+	}
+	serve(r.cluster, "original")
+	restore := r.with("restore", "--force", "--from", r.path("cloud.json"))
+
+	c := bareCluster(t)
+	r.run(append(restore, "--data", c.path("node"))...)
+	c.run("init", "--from", c.path("node"), "--osd-addr", c.addr("osd.0"), "--data", c.path("mon.a"),
+		"--addr", c.addr("mon.a"), "--peer-addr", c.addr("mon.a"), "--conf", c.admin)
+	c.start("mon.a", "mon", "--data", c.path("mon.a"))
+	harness.Eventually(t, "the monitor responds", func() bool { _, err := c.try("status", "--conf", c.admin); return err == nil })
+	c.start("osd.0", "osd", "--data", c.path("node"))
+	serve(c, "converted", "--take-over")
+
+	c = smallCluster(t, 1)
+	c.asAdmin(append(restore, "--take-over")...)
+	serve(c, "restored into a cluster", "--take-over")
+	r.run(append(restore, "--account", plainAccount, "--to", r.path("account"))...)
+	r.sameText(r.path("account"), files)
+}

@@ -64,7 +64,7 @@ func (d *digest) differences(ctx context.Context, o *osd.OSD) (n int, err error)
 // checkShipped reads the shipped data as a restore does, and records the result for health and the shipper.
 func (v *verifier) checkShipped(ctx context.Context, store pool.Store) error {
 	name, on, err := v.shippedPool(ctx)
-	if err != nil || !on || name != "" && name != v.pool.Name {
+	if elsewhere := name != "" && name != v.pool.Name; err != nil || !on || elsewhere {
 		return err
 	}
 	if v.s.Local != nil {

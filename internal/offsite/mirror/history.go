@@ -31,7 +31,7 @@ type history struct {
 // CheckHistory makes the mirror stop for good when the cluster has lost changes that it has
 // copied. The bookmarks are saved in a file. Without that file, a mirror that continues shipped
 // data takes them from there. Call it before the first round.
-func (m *Mirror) CheckHistory(path string, continues bool) error {
+func (m *Mirror) CheckHistory(path string, continues bool, inCluster RootAttr) error {
 	m.history = &history{path: path, Lane: siteapi.FirstShipperLane | rand.Uint32(), Counts: map[uint32]uint64{}}
 	m.ForkError = ship.ErrAhead
 	text, err := os.ReadFile(path)
@@ -42,8 +42,8 @@ func (m *Mirror) CheckHistory(path string, continues bool) error {
 		return fmt.Errorf("read %s: %w; delete the file, unless the cluster has gone back in time", path, err)
 	}
 	if err != nil && continues {
-		if err := m.inheritHistory(); err != nil {
-			return err
+		if err := m.inheritHistory(inCluster); err != nil {
+			return fmt.Errorf("take over the bookmarks in the shipped data: %w", err)
 		}
 	}
 	if saved, err := os.Stat(path); err == nil {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -23,7 +22,6 @@ var rootDir = objstore.VolumeRoot(objstore.RootVolume)
 
 // shippedHistory is the value of historyAttr.
 type shippedHistory struct {
-	Store  string   `json:"store"` // a restored cluster has another FSID, and none of the bookmarks
 	Lane   uint32   `json:"lane"`
 	Counts []uint64 `json:"counts"` // by group
 }
@@ -33,7 +31,7 @@ func (m *Mirror) shipHistory(cm *objstore.Map) error {
 	if m.history == nil || len(m.history.Counts) == 0 {
 		return nil
 	}
-	shipped := shippedHistory{Store: cm.FSID, Lane: m.history.Lane, Counts: make([]uint64, min(cm.Meta().PGs, maxShippedCounts))}
+	shipped := shippedHistory{Lane: m.history.Lane, Counts: make([]uint64, min(cm.Meta().PGs, maxShippedCounts))}
 	for pg := range shipped.Counts {
 		shipped.Counts[pg] = m.history.Counts[uint32(pg)]
 	}
@@ -77,28 +75,44 @@ func readRoot(v volume.View) (root objstore.Attr, history []byte, err error) {
 	return root, bytes.Clone(history), err
 }
 
+// RootAttr reads an attribute of the cluster's root directory.
+type RootAttr func(name string) ([]byte, error)
+
 // inheritHistory saves the bookmarks of the previous shipper. The first round may remove them from the copy.
-func (m *Mirror) inheritHistory() error {
+func (m *Mirror) inheritHistory(inCluster RootAttr) error {
+	var root objstore.Attr
+	var value []byte
+	if err := m.viewRoot(func(v volume.View) (err error) { root, value, err = readRoot(v); return err }); err != nil {
+		return err
+	}
+	restored, err := inCluster(historyAttr)
+	if err != nil && !errors.Is(err, objstore.NoAttr) && !objstore.Gone(err) {
+		return err
+	}
 	h := m.history
-	var shipped shippedHistory
-	err := m.viewRoot(func(v volume.View) error {
-		root, value, err := readRoot(v)
-		if root.Ctime != 0 { // the copy is at least as new, which protects the groups without a bookmark
-			h.CopiedAt = time.Unix(0, root.Ctime)
-		}
-		if err != nil || value == nil {
+	h.CopiedAt = copiedBy(root, m.Map())
+	// A cluster that has the same attribute was restored from this data, without the bookmarks.
+	if value != nil && !bytes.Equal(value, restored) {
+		var shipped shippedHistory
+		if err := json.Unmarshal(value, &shipped); err != nil {
 			return err
 		}
-		return json.Unmarshal(value, &shipped)
-	})
-	if err != nil {
-		return fmt.Errorf("read the bookmarks in the shipped data: %w", err)
-	}
-	if shipped.Store == m.Map().FSID {
 		h.Lane = shipped.Lane
 		for pg, count := range shipped.Counts {
 			h.Counts[uint32(pg)] = count
 		}
 	}
 	return h.write()
+}
+
+// copiedBy returns a time that a copy has reached, which protects the groups without a bookmark.
+// A restore has undone the losses that preceded it.
+func copiedBy(root objstore.Attr, cm *objstore.Map) time.Time {
+	seconds := root.Ctime / int64(time.Second)
+	for _, lost := range cm.LostGroups {
+		if beforeRestore := lost.Epoch == 0; beforeRestore {
+			seconds = max(seconds, lost.Time+1)
+		}
+	}
+	return time.Unix(seconds, 0)
 }
