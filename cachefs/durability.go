@@ -19,12 +19,12 @@ import (
 //
 // A single node has one log, and never discards a change while a later one survives.
 
-// inCluster reports whether an expired lease can discard changes.
-func (s *shared) inCluster() bool { return s.kernel() != nil }
+// CommitNames applies this rule from now on. A cluster's mount calls it. Other users of an FS sync by themselves.
+func (fs *FS) CommitNames() { fs.shared.commitNames.Store(true) }
 
 // makeLevel returns the durability level for creating a directory, symlink or special file.
 func (fs *FS) makeLevel() objstore.Promise {
-	if fs.shared.inCluster() {
+	if fs.shared.commitNames.Load() {
 		return objstore.Committed
 	}
 	return fs.promise()
@@ -33,7 +33,7 @@ func (fs *FS) makeLevel() objstore.Promise {
 // linkLevel returns the durability level of a link.
 func (fs *FS) linkLevel(ctx context.Context, c objstore.Link) (objstore.Promise, error) {
 	level, err := fs.linkPromise(ctx, c.Ino)
-	if err != nil || level == objstore.Committed || !fs.shared.inCluster() {
+	if err != nil || level == objstore.Committed || !fs.shared.commitNames.Load() {
 		return level, err
 	}
 	if temporary, err := isTemporary(ctx, fs, c.Parent, c.Name); !temporary {
@@ -44,7 +44,7 @@ func (fs *FS) linkLevel(ctx context.Context, c objstore.Link) (objstore.Promise,
 
 // renameLevel returns the durability level of a rename.
 func (fs *FS) renameLevel(ctx context.Context, c objstore.Rename) (objstore.Promise, error) {
-	if !fs.shared.inCluster() {
+	if !fs.shared.commitNames.Load() {
 		return fs.promise(), nil
 	}
 	bulk, err := changesFlags(ctx, fs, c)

@@ -34,7 +34,7 @@ func TestNewNamesCommitInCluster(t *testing.T) {
 	for _, cluster := range []bool{true, false} {
 		b := newFS(t, Options{})
 		if cluster {
-			b.fs.SetKernel(&slowKernel{})
+			b.fs.CommitNames()
 		}
 		tree := namedTree{b, map[string]objstore.Ino{".": 1}}
 		for _, dir := range []string{"A", "A/tmp", "A/new", "A/cur", "A/cur/.~tmp~", "B", "B/tmp", "B/new", "B/cur"} {

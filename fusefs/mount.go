@@ -166,6 +166,7 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 		r.events = newEvents(r, o.Helper, point, c.Dev)
 	}
 	if o.Shared {
+		fs.CommitNames()
 		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs, &r.access, r.resized, r.expectReplay, r.noteWriter})
 	}
 	return &Mounted{point: point, conn: c, raw: r, events: r.events, done: make(chan struct{}), serving: &serving{opt: o}}, nil

@@ -55,6 +55,9 @@ func (p *process) connect(resume *stack.Session) (st *stack.Stack) {
 		if st, err = stack.Connect(p.ctx, p.dir, opt); p.killed() {
 			return nil
 		}
+		if err == nil {
+			st.FS.CommitNames()
+		}
 		return err
 	})
 	return st
