@@ -27,7 +27,7 @@ type FS struct {
 	purger purger
 	slots  uploadSlots
 	bufs   buffers
-	named  named
+	levels nameLevels
 	buffer *aheadBuffer
 	bodies atomic.Int64       // bytes of files' bodies
 	fills  singleflight.Group // chunks being read whole, to be kept
@@ -57,6 +57,7 @@ func New(store objstore.Store, o Options) (*FS, error) {
 	}
 	fs.shared.locks, _ = store.(Locker)
 	fs.shared.leases, _ = store.(Leaser)
+	fs.levels.fs = fs
 	fs.table.init()
 	fs.budget.init()
 	fs.purger.start(fs)

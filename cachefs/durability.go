@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
@@ -14,47 +17,101 @@ import (
 // therefore waits for its commit. IMAP servers make two kinds of changes in bulk, which do not wait:
 //
 //   - A flag change. If it is undone, the message stays in its folder.
-//   - A copy, which is a link under a temporary name and a rename of that link. Dovecot syncs the
-//     folder before it acknowledges the copy.
+//   - A copy, which is a link under a temporary name and a rename of that link, if the caller
+//     is known to sync the folder afterwards; see WithCopySync.
 //
 // A single node has one log, and never discards a change while a later one survives.
 
 // CommitNames applies this rule from now on. A cluster's mount calls it. Other users of an FS sync by themselves.
-func (fs *FS) CommitNames() { fs.shared.commitNames.Store(true) }
+func (fs *FS) CommitNames() { fs.levels.commit.Store(true) }
 
-// makeLevel returns the durability level for creating a directory, symlink or special file.
-func (fs *FS) makeLevel() objstore.Promise {
-	if fs.shared.commitNames.Load() {
+type syncsCopiesKey struct{}
+
+// WithCopySync returns a context for a link or a rename. The FS calls syncs if the change is a part
+// of a copy, to learn whether the caller syncs the folder before it removes the original.
+func WithCopySync(ctx context.Context, syncs func() bool) context.Context {
+	return context.WithValue(ctx, syncsCopiesKey{}, syncs)
+}
+
+func syncsCopies(ctx context.Context) bool {
+	syncs, ok := ctx.Value(syncsCopiesKey{}).(func() bool)
+	return ok && syncs()
+}
+
+// nameLevels chooses the durability level of each new name.
+type nameLevels struct {
+	fs     *FS
+	commit atomic.Bool // see CommitNames
+	named  named
+}
+
+// ofMake covers directories, symlinks and special files.
+func (l *nameLevels) ofMake() objstore.Promise {
+	if l.commit.Load() {
 		return objstore.Committed
 	}
-	return fs.promise()
+	return l.fs.promise()
 }
 
-// linkLevel returns the durability level of a link.
-func (fs *FS) linkLevel(ctx context.Context, c objstore.Link) (objstore.Promise, error) {
-	level, err := fs.linkPromise(ctx, c.Ino)
-	if err != nil || level == objstore.Committed || !fs.shared.commitNames.Load() {
-		return level, err
-	}
-	if temporary, err := isTemporary(ctx, fs, c.Parent, c.Name); !temporary {
+func (l *nameLevels) ofLink(ctx context.Context, c objstore.Link) (objstore.Promise, error) {
+	if delivery, err := l.isNewFile(ctx, c.Ino); delivery || err != nil { // Postfix acknowledges mail after link(2)
 		return objstore.Committed, err
 	}
-	return level, nil
+	if l.commit.Load() {
+		if temporary, err := isTemporary(ctx, l.fs, c.Parent, c.Name); !temporary || !syncsCopies(ctx) {
+			return objstore.Committed, err
+		}
+	}
+	return l.fs.promise(), nil
 }
 
-// renameLevel returns the durability level of a rename.
-func (fs *FS) renameLevel(ctx context.Context, c objstore.Rename) (objstore.Promise, error) {
-	if !fs.shared.commitNames.Load() {
-		return fs.promise(), nil
+func (l *nameLevels) ofRename(ctx context.Context, c objstore.Rename) (objstore.Promise, error) {
+	if !l.commit.Load() {
+		return l.fs.promise(), nil
 	}
-	bulk, err := changesFlags(ctx, fs, c)
+	bulk, err := changesFlags(ctx, l.fs, c)
 	if !bulk && err == nil {
-		bulk, err = completesCopy(ctx, fs, c)
+		bulk, err = completesCopy(ctx, l.fs, c)
+		bulk = bulk && syncsCopies(ctx)
 	}
 	if bulk {
-		return fs.promise(), nil
+		return l.fs.promise(), nil
 	}
 	return objstore.Committed, ignoreGone(err)
+}
+
+// deliveryMost is the longest time from writing a message to the link that delivers it.
+const deliveryMost = 10 * time.Minute
+
+// isNewFile reports whether a file is recent, and has had only the name of its creation.
+func (l *nameLevels) isNewFile(ctx context.Context, ino objstore.Ino) (bool, error) {
+	if again, known := l.named.get(ino); known {
+		return !again, nil
+	}
+	a, err := l.fs.store.GetAttr(ctx, ino)
+	return time.Since(time.Unix(0, a.Ctime)) < deliveryMost, err
+}
+
+// named has the files that this FS has recently created or named. The value is true after a second name.
+type named struct {
+	mu   sync.Mutex // a leaf
+	inos map[objstore.Ino]bool
+}
+
+// namedMost files take about two megabytes.
+const namedMost = 1 << 15
+
+func (n *named) set(ino objstore.Ino, again bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	remember(&n.inos, namedMost, ino, again)
+}
+
+func (n *named) get(ino objstore.Ino) (again, known bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	again, known = n.inos[ino]
+	return again, known
 }
 
 // changesFlags reports whether a rename leaves a Maildir message in its folder.

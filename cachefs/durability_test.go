@@ -2,6 +2,7 @@ package cachefs
 
 import (
 	"path"
+	"strings"
 	"testing"
 
 	"pillarbox/objstore"
@@ -20,6 +21,8 @@ func TestNewNamesCommitInCluster(t *testing.T) {
 		{"the end of a copy", "rename", "B/tmp/c", "B/cur/c:2,S", 0, 0},
 		{"the start of a dbox copy", "link", "A/cur/1:2,S", "B/.temp.1", 0, 0},
 		{"the end of a dbox copy", "rename", "B/.temp.1", "B/u.1", 0, 0},
+		{"a script's link into tmp", "link", "A/cur/1:2,S", "B/tmp/s", 1, 0},
+		{"a script's rename of that link", "rename", "B/tmp/s", "B/cur/s:2,S", 1, 0},
 		{"ln", "link", "A/cur/1:2,S", "B/cur/d:2,S", 1, 0},
 		{"mv to another folder", "rename", "A/cur/1:2,S", "B/cur/1:2,S", 1, 0},
 		{"a delivery with flags", "rename", "A/tmp/2", "A/cur/2:2,S", 1, 0},
@@ -36,7 +39,7 @@ func TestNewNamesCommitInCluster(t *testing.T) {
 		if cluster {
 			b.fs.CommitNames()
 		}
-		tree := namedTree{b, map[string]objstore.Ino{".": 1}}
+		tree := namedTree{b, map[string]objstore.Ino{".": 1}, false}
 		for _, dir := range []string{"A", "A/tmp", "A/new", "A/cur", "A/cur/.~tmp~", "B", "B/tmp", "B/new", "B/cur"} {
 			tree.call("mkdir", "", dir)
 		}
@@ -47,6 +50,7 @@ func TestNewNamesCommitInCluster(t *testing.T) {
 		b.fs.store = store
 		for _, s := range steps {
 			store.commits = 0
+			tree.syncs = !strings.HasPrefix(s.what, "a script")
 			tree.call(s.call, s.from, s.to)
 			if want := map[bool]int{true: s.cluster, false: s.single}[cluster]; store.commits != want {
 				t.Errorf("%s (cluster: %v) has %d commits, want %d", s.what, cluster, store.commits, want)
@@ -58,13 +62,15 @@ func TestNewNamesCommitInCluster(t *testing.T) {
 // namedTree makes calls by path.
 type namedTree struct {
 	*bench
-	inos map[string]objstore.Ino
+	inos  map[string]objstore.Ino
+	syncs bool // the caller is Dovecot
 }
 
 func (n namedTree) call(call, from, to string) {
 	n.Helper()
 	dir, name := n.inos[path.Dir(to)], path.Base(to)
 	a := objstore.Attr{Ino: n.inos[from]}
+	ctx := WithCopySync(n.ctx, func() bool { return n.syncs })
 	var err error
 	switch call {
 	case "mkdir":
@@ -74,9 +80,9 @@ func (n namedTree) call(call, from, to string) {
 	case "symlink":
 		a, err = n.fs.Make(n.ctx, objstore.Create{Parent: dir, Name: name, Mode: objstore.ModeSymlink | 0o777, Target: "x"})
 	case "link":
-		_, err = n.fs.Link(n.ctx, objstore.Link{Ino: a.Ino, Parent: dir, Name: name})
+		_, err = n.fs.Link(ctx, objstore.Link{Ino: a.Ino, Parent: dir, Name: name})
 	case "rename":
-		err = n.fs.Rename(n.ctx, objstore.Rename{OldParent: n.inos[path.Dir(from)], OldName: path.Base(from), NewParent: dir, NewName: name})
+		err = n.fs.Rename(ctx, objstore.Rename{OldParent: n.inos[path.Dir(from)], OldName: path.Base(from), NewParent: dir, NewName: name})
 	}
 	if err != nil {
 		n.Fatalf("%s %s %s: %v", call, from, to, err)

@@ -38,7 +38,8 @@ func (h *Handle) State() HandleState {
 	s := HandleState{Failed: h.fenced() != nil, Untold: h.lost.Load() != times, New: h.f.isNew.Load()}
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
-	s.Failed = s.Failed || h.told != h.f.losses || s.Untold && h.changes.Load() > 0
+	lostOwnChange := s.Untold && h.changes.Load() > 0
+	s.Failed = s.Failed || h.told != h.f.losses || lostOwnChange
 	return s
 }
 

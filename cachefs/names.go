@@ -2,8 +2,6 @@ package cachefs
 
 import (
 	"context"
-	"sync"
-	"time"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
@@ -106,7 +104,7 @@ func (fs *FS) withCurrentAttrs(ctx context.Context, read func() ([]objstore.DirE
 // Make creates anything that is not opened with it: a directory, symlink,
 // device, socket, FIFO or file.
 func (fs *FS) Make(ctx context.Context, c objstore.Create) (objstore.Attr, error) {
-	r, err := fs.store.Apply(ctx, c, fs.makeLevel())
+	r, err := fs.store.Apply(ctx, c, fs.levels.ofMake())
 	return r.Attr, err
 }
 
@@ -130,7 +128,7 @@ func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Ha
 	if err != nil {
 		return objstore.Attr{}, nil, err
 	}
-	fs.named.set(r.Attr.Ino, false)
+	fs.levels.named.set(r.Attr.Ino, false)
 	fs.mutable.note(c.Name, r.Attr.Ino)
 	h, err := fs.open(ctx, r.Attr.Ino, &r.Attr)
 	if err != nil {
@@ -165,7 +163,7 @@ func (fs *FS) Link(ctx context.Context, c objstore.Link) (objstore.Attr, error) 
 			return objstore.Attr{}, err
 		}
 	}
-	p, err := fs.linkLevel(ctx, c)
+	p, err := fs.levels.ofLink(ctx, c)
 	if err != nil {
 		return objstore.Attr{}, err
 	}
@@ -173,54 +171,12 @@ func (fs *FS) Link(ctx context.Context, c objstore.Link) (objstore.Attr, error) 
 	if err != nil {
 		return objstore.Attr{}, err
 	}
-	fs.named.set(c.Ino, true)
+	fs.levels.named.set(c.Ino, true)
 	f.incoming.Store(false)
 	fs.table.setOrphan(c.Ino, false)
 	fs.orphaned(r.Orphan, objstore.ModeRegular)
 	f.overlay(&r.Attr)
 	return r.Attr, nil
-}
-
-// linkPromise is Committed for new mail: Postfix acknowledges it after link(2). A copy, which is a
-// link to a message that has long been known, is like a rename: who needs it to last syncs the directory.
-func (fs *FS) linkPromise(ctx context.Context, ino objstore.Ino) (objstore.Promise, error) {
-	again, known := fs.named.get(ino)
-	if !known {
-		a, err := fs.store.GetAttr(ctx, ino)
-		if err != nil {
-			return 0, err
-		}
-		again = time.Since(time.Unix(0, a.Ctime)) >= deliveryMost
-	}
-	if !again {
-		return objstore.Committed, nil
-	}
-	return fs.promise(), nil
-}
-
-// deliveryMost is how long ago mail was written, with a wide margin, when its link acknowledges it.
-const deliveryMost = 10 * time.Minute
-
-// named are files that were made here lately, or named: false if they have only had the name they were made with.
-type named struct {
-	mu   sync.Mutex // a leaf
-	inos map[objstore.Ino]bool
-}
-
-// namedMost files take about two megabytes.
-const namedMost = 1 << 15
-
-func (n *named) set(ino objstore.Ino, again bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	remember(&n.inos, namedMost, ino, again)
-}
-
-func (n *named) get(ino objstore.Ino) (again, known bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	again, known = n.inos[ino]
-	return again, known
 }
 
 // Remove takes a name away. An inode without further names goes with its last handle.
@@ -238,13 +194,13 @@ func (fs *FS) Rename(ctx context.Context, c objstore.Rename) error {
 	if err := fs.order(ctx, c); err != nil {
 		return err
 	}
-	level, err := fs.renameLevel(ctx, c)
+	level, err := fs.levels.ofRename(ctx, c)
 	if err != nil {
 		return err
 	}
 	r, err := fs.store.Apply(ctx, c, level)
 	if err == nil && !r.Attr.IsDir() {
-		fs.named.set(r.Attr.Ino, true)
+		fs.levels.named.set(r.Attr.Ino, true)
 		fs.mutable.note(c.NewName, r.Attr.Ino)
 		if f := fs.table.get(r.Attr.Ino); f != nil {
 			f.incoming.Store(false)

@@ -89,8 +89,7 @@ const maxVersions = 1 << 16
 
 // shared is what an FS knows of a store that others change, too.
 type shared struct {
-	lockFiles   atomic.Pointer[LockFiles]
-	commitNames atomic.Bool // see CommitNames
+	lockFiles atomic.Pointer[LockFiles]
 
 	mount  atomic.Pointer[Kernel]
 	locks  Locker   // nil: a store without locks

@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/dotlock"
+	"pillarbox/fusefs/internal/kick"
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
@@ -116,7 +117,7 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 	}
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	l := r.lent(objstore.Ino(in.NodeId), name)
-	a, err := r.forceReply(&in.InHeader, c.Ino, false, func() (objstore.Attr, error) { return r.dotlocks.Link(r.ctx, in.Pid, c) })
+	a, err := r.forceReply(&in.InHeader, c.Ino, false, func() (objstore.Attr, error) { return r.dotlocks.Link(withCopySync(r.ctx, in.Pid), in.Pid, c) })
 	if errors.Is(err, objstore.Unavailable) && !r.shared {
 		// The link was applied but not shipped, and a retry would duplicate the message.
 		// In a cluster the name might be another host's, so it stays.
@@ -130,6 +131,11 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 	}
 	r.fillEntry(l, &a, true, out)
 	return fuse.OK
+}
+
+// withCopySync lets Dovecot copy many messages with one commit, because it syncs the folder afterwards.
+func withCopySync(ctx context.Context, pid uint32) context.Context {
+	return cachefs.WithCopySync(ctx, func() bool { return kick.IsDovecot(pid) })
 }
 
 // Unlink implements fuse.RawFileSystem.
@@ -184,7 +190,7 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 		r.dotlocks.RenameRefused(in.Pid, dotlock.Name{Dir: objstore.Ino(in.NodeId), Name: oldName})
 		return r.fenceStatus("rename", &in.InHeader, err)
 	}
-	return r.fenceStatus("rename", &in.InHeader, r.dotlocks.Rename(ctx, in.Pid, objstore.Rename{
+	return r.fenceStatus("rename", &in.InHeader, r.dotlocks.Rename(withCopySync(ctx, in.Pid), in.Pid, objstore.Rename{
 		OldParent: objstore.Ino(in.NodeId), OldName: oldName,
 		NewParent: objstore.Ino(in.Newdir), NewName: newName,
 		NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0,
