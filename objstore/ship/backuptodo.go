@@ -22,6 +22,8 @@ type todo struct {
 	sweep   bool
 	repairs []string        // the names of the requests
 	damaged map[string]bool // the objects that they list
+
+	unreadable bool // a request is damaged, so any object may be
 }
 
 // RequestRepair makes the next backup a full one that uploads the given objects again.
@@ -53,6 +55,7 @@ func (bs *Backups) readTodo(ctx context.Context) (*todo, error) {
 		if err != nil && !errors.Is(err, objstore.Corrupt) { // a damaged request still causes a full backup
 			return nil, err
 		}
+		t.unreadable = t.unreadable || err != nil
 		for name := range strings.FieldsSeq(string(content)) {
 			t.damaged[name] = true
 		}

@@ -31,32 +31,68 @@ func unreadableSum(id objstore.ChunkID) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
+// gaps are the parts of a backup that a restore cannot read.
+type gaps struct {
+	backup *Backup         // nil if the manifest is damaged
+	lost   map[string]bool // the objects that it needs, and that the location has lost
+}
+
+func (g gaps) none() bool { return g.backup != nil && g.backup.isWhole() && len(g.lost) == 0 }
+
+// sharedWith reports whether an earlier backup is known to have all of these gaps too.
+func (g gaps) sharedWith(earlier gaps) bool {
+	if g.backup == nil || earlier.backup == nil {
+		return false
+	}
+	for name := range g.lost {
+		if !earlier.lost[name] {
+			return false
+		}
+	}
+	return g.backup.isWhole() || g.backup.lacksSameAs(earlier.backup)
+}
+
+// gapsOf reads a backup's manifest, and its indexes too unless isLost is nil.
+func (bs *Backups) gapsOf(ctx context.Context, t time.Time, isLost func(name string) bool) (gaps, error) {
+	b, err := bs.Get(ctx, t)
+	if errors.Is(err, objstore.Corrupt) {
+		return gaps{}, nil
+	}
+	g := gaps{backup: b, lost: map[string]bool{}}
+	if err != nil || isLost == nil {
+		return g, err
+	}
+	damaged, err := bs.EachObject(ctx, b, func(name string, _ int64) {
+		if isLost(name) {
+			g.lost[name] = true
+		}
+	})
+	for _, name := range damaged {
+		g.lost[name] = true
+	}
+	return g, err
+}
+
 // replaced divides backups, of which the first old ones are beyond the retention. It returns
 // those that a later one replaces, and all others. Times are in the order of writing.
-func (bs *Backups) replaced(ctx context.Context, times []time.Time, old int) (expired, kept []time.Time, _ error) {
+func (bs *Backups) replaced(ctx context.Context, times []time.Time, old int, isLost func(name string) bool) (expired, kept []time.Time, _ error) {
 	if old == 0 {
 		return nil, times, nil
 	}
-	kept = slices.Clone(times[old:])
-	var next *Backup
+	kept = slices.Clone(times[old+1:])
+	var next gaps
 	for i := old; i >= 0; i-- {
-		if next != nil && next.isWhole() {
+		if next.none() {
 			return slices.Concat(times[:i+1], expired), kept, nil
 		}
-		b, err := bs.Get(ctx, times[i])
-		damaged := errors.Is(err, objstore.Corrupt) // nothing can be restored from it
-		if err != nil && !damaged {
+		g, err := bs.gapsOf(ctx, times[i], isLost)
+		if err != nil {
 			return nil, nil, err
 		}
-		switch {
-		case i == old:
-		case damaged || next != nil && next.lacksSameAs(b):
+		if next.sharedWith(g) {
 			expired = slices.Insert(expired, 0, times[i])
-		default:
-			kept = slices.Insert(kept, 0, times[i])
-		}
-		if !damaged {
-			next = b
+		} else {
+			kept, next = slices.Insert(kept, 0, times[i]), g
 		}
 	}
 	return expired, kept, nil

@@ -61,8 +61,42 @@ func TestDamagedBackupReplacesNone(t *testing.T) {
 			t.Errorf("got %v, want ErrIncomplete", err)
 		}
 		p, err := b.open().Expire(t.Context(), time.Second, "test")
-		if left := b.objects(backupPrefix); err != nil || p.LastCopies != 1 || len(left) != 2 {
+		if left := b.objects(backupPrefix); !errors.Is(err, ErrIncomplete) || p.LastCopies != 1 || len(left) != 2 {
 			t.Errorf("pruned %+v, %v, leaving %q", p, err, left)
+		}
+	})
+}
+
+// A full disk has no room for the repair until a prune has run.
+func TestSharedDamageAllowsPruning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBackupBench(t)
+		id := b.add()
+		for range 3 {
+			b.add()
+			b.backUp()
+			time.Sleep(time.Minute)
+		}
+		must(t, b.open().RequestRepair(t.Context(), []string{bodyName(id, uint32(len(b.chunks[id])))}))
+		if p, err := b.open().Prune(t.Context(), time.Second, "test"); err != nil || p.Backups != 2 {
+			t.Errorf("pruned %+v, %v", p, err)
+		}
+	})
+}
+
+func TestUnreadableManifestKeepsLastCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStampedStore(t)
+		id := s.deliverLarge(1)
+		whole := backupName(s.write().Time)
+		time.Sleep(time.Minute)
+		delete(s.chunks, s.rewrite(id))
+		s.write()
+		time.Sleep(time.Minute)
+		must(t, s.opt.Store.Put(t.Context(), whole, []byte("the error page of a proxy")))
+		bodies := len(s.objects(bodyPrefix))
+		if p, err := s.open().Expire(t.Context(), time.Second, "test"); err != nil || p.LastCopies != 1 || len(s.objects(bodyPrefix)) != bodies {
+			t.Errorf("pruned %+v, %v", p, err)
 		}
 	})
 }

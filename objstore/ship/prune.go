@@ -22,7 +22,7 @@ const (
 	trustedInterval = time.Hour
 )
 
-// ErrIncomplete means that a prune has deleted nothing, because the newest backup lacks objects.
+// ErrIncomplete means that a prune has found that the newest backup lacks objects.
 var ErrIncomplete = errors.New("the newest backup is incomplete")
 
 func isBackupObject(name string) bool {
@@ -66,7 +66,7 @@ func expiredBackups(times []time.Time, now time.Time, retention time.Duration) (
 // objects of interrupted backups. The newest backup always stays. For writer, see
 // BackupOptions.
 //
-// Prune lists the whole location. If the newest backup lacks objects, it deletes nothing,
+// Prune lists the whole location. If the newest backup lacks objects, it then
 // requests a repair and fails with ErrIncomplete.
 func (bs *Backups) Prune(ctx context.Context, retention time.Duration, writer string) (Pruned, error) {
 	return bs.prune(ctx, retention, writer, true)
@@ -89,43 +89,69 @@ func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer st
 			return err
 		}
 		old, held := expiredBackups(times, time.Now(), retention)
-		expired, kept, err := bs.replaced(ctx, times, old)
-		if err != nil {
-			return err
-		}
-		if len(todo.repairs) > 0 { // a backup is damaged, and the next one has yet to repair it
-			expired, kept = nil, times
-		}
-		var unused inventory
-		var missing []string
-		if sweep = sweep || todo.sweep; !sweep {
-			unused, err = bs.objectsOnlyOf(ctx, expired, kept)
-			if err == nil && len(unused) > 0 {
-				err = touch(ctx, bs.store, sweepName)
-			}
+		var plan prunePlan
+		if sweep = sweep || todo.sweep || len(todo.repairs) > 0; !sweep {
+			plan, err = bs.planExpiry(ctx, times, old)
 			sweep = err != nil // it needs neither the expired backups nor free space
 		}
 		if sweep {
-			if unused, missing, err = bs.objectsBesides(ctx, times, kept); err != nil {
-				if len(missing) > 0 { // an index of the newest backup, perhaps
-					err = errors.Join(err, bs.RequestRepair(ctx, nil))
-				}
+			if plan, err = bs.planSweep(ctx, times, old, todo); err != nil {
 				return err
 			}
 		}
-		if err := bs.checkListed(ctx, times); err != nil && len(unused) > 0 {
+		if err := bs.checkListed(ctx, times); err != nil && len(plan.unused) > 0 {
 			return err
 		}
-		if err := bs.reportMissing(ctx, missing); err != nil {
+		if p.Bytes, err = bs.deleteObjects(ctx, l, plan.unused); err != nil {
 			return err
 		}
-		if p.Bytes, err = bs.deleteObjects(ctx, l, unused); err != nil {
-			return err
-		}
-		p.Backups, p.Held, p.LastCopies = len(expired), held, old-len(expired)
-		return nil
+		p.Backups, p.Held, p.LastCopies = plan.expired, held, old-plan.expired
+		return bs.reportMissing(ctx, plan.missing)
 	})
 	return p, err
+}
+
+// prunePlan is what a prune deletes.
+type prunePlan struct {
+	expired int // backups
+	unused  inventory
+	missing []string // the newest backup needs these objects, and the listing lacks them
+}
+
+// planExpiry does not list the location, and so trusts that it has lost nothing.
+func (bs *Backups) planExpiry(ctx context.Context, times []time.Time, old int) (prunePlan, error) {
+	expired, kept, err := bs.replaced(ctx, times, old, nil)
+	if err != nil {
+		return prunePlan{}, err
+	}
+	unused, err := bs.objectsOnlyOf(ctx, expired, kept)
+	if err == nil && len(unused) > 0 {
+		err = touch(ctx, bs.store, sweepName)
+	}
+	return prunePlan{expired: len(expired), unused: unused}, err
+}
+
+// planSweep lists the location.
+func (bs *Backups) planSweep(ctx context.Context, times []time.Time, old int, todo *todo) (prunePlan, error) {
+	all, err := listObjects(ctx, bs.store)
+	if err != nil {
+		return prunePlan{}, err
+	}
+	if !slices.EqualFunc(all.times(), slices.SortedFunc(slices.Values(times), time.Time.Compare), time.Time.Equal) {
+		return prunePlan{}, fmt.Errorf("nothing was pruned, because two listings of the backups differ; try again: %w", objstore.Unavailable)
+	}
+	expired, kept, err := bs.replaced(ctx, times, old, func(name string) bool {
+		_, listed := all[name]
+		return !listed || todo.damaged[name] || todo.unreadable
+	})
+	if err != nil {
+		return prunePlan{}, err
+	}
+	missing, err := bs.dropNeeded(ctx, all, kept)
+	if err != nil && len(missing) > 0 { // an index of the newest backup, perhaps
+		err = errors.Join(err, bs.RequestRepair(ctx, nil))
+	}
+	return prunePlan{len(expired), all, missing}, err
 }
 
 // visitKept visits the objects of a backup that stays.
@@ -141,15 +167,9 @@ func (bs *Backups) visitKept(ctx context.Context, t time.Time, w *walker) error 
 	return nil
 }
 
-// objectsBesides lists the objects that no kept backup needs, and those
+// dropNeeded reduces a listing to the objects that no kept backup needs. It returns those
 // that the last backup needs and the listing lacks.
-func (bs *Backups) objectsBesides(ctx context.Context, times, kept []time.Time) (unused inventory, missing []string, err error) {
-	if unused, err = listObjects(ctx, bs.store); err != nil {
-		return nil, nil, err
-	}
-	if !slices.EqualFunc(unused.times(), slices.SortedFunc(slices.Values(times), time.Time.Compare), time.Time.Equal) {
-		return nil, nil, fmt.Errorf("nothing was pruned, because two listings of the backups differ; try again: %w", objstore.Unavailable)
-	}
+func (bs *Backups) dropNeeded(ctx context.Context, unused inventory, kept []time.Time) (missing []string, _ error) {
 	const needed = -1
 	newest := true
 	w := &walker{Backups: bs, seen: map[string]bool{}, visit: func(o storedObject) {
@@ -160,12 +180,12 @@ func (bs *Backups) objectsBesides(ctx context.Context, times, kept []time.Time) 
 	}}
 	for _, t := range slices.Backward(kept) {
 		if err := bs.visitKept(ctx, t, w); err != nil {
-			return nil, missing, err
+			return missing, err
 		}
 		newest = false
 	}
 	maps.DeleteFunc(unused, func(name string, size int64) bool { return size == needed || !isBackupObject(name) })
-	return unused, missing, nil
+	return missing, nil
 }
 
 // objectsOnlyOf returns the objects that the expired backups need and the kept ones do not.
