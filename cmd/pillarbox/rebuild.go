@@ -122,6 +122,9 @@ func runRebuild(c *cli.Context) error {
 		}
 		opt.Cluster = &restore.ClusterTarget{Access: access, Layouts: layouts, TakeOver: c.Bool("take-over")}
 	}
+	if err := confirmTakeOver(c, opt); err != nil {
+		return err
+	}
 	defer interruptible(c)()
 	progress, began := restoreProgress(c, &opt), time.Now()
 	r, err := restore.Run(c.Context, opt)
@@ -141,6 +144,18 @@ func runRebuild(c *cli.Context) error {
 		text += "The original's backup location refuses this store. If the original is gone, run the backup once with --adopt.\n"
 	}
 	return errors.Join(rebuiltError(opt, r), showText(c, r, text))
+}
+
+// confirmTakeOver asks before a takeover that no flag has requested. The pool of a store that is
+// only stopped or cut off looks like that of a lost store.
+func confirmTakeOver(c *cli.Context, opt restore.Options) error {
+	if opt.Dir == "" || opt.Copy || opt.Force || !attended(c) {
+		return nil
+	}
+	if takes, err := restore.TakesPool(c.Context, opt); !takes {
+		return err
+	}
+	return warnAndAsk(c, "this restore takes the pool and its mail from the old store for good; continue only if that store is lost; for a drill, add --copy", true)
 }
 
 // rebuiltError fails a restore that lacks something, and a dry run that could not check everything.

@@ -28,6 +28,7 @@ func probeName(epoch uint32) string { return fmt.Sprintf(Prefix+"%08x/probe", ep
 
 // AnswerProbes calls AnswerProbe until ctx ends. A Shipper does that by itself.
 func AnswerProbes(ctx context.Context, store pool.Store, epoch uint32, log *slog.Logger) {
+	AnswerProbe(ctx, store, epoch, log) // an earlier responder of this process may have just ended
 	for range wait.Ticks(ctx, probeEvery) {
 		AnswerProbe(ctx, store, epoch, log)
 	}

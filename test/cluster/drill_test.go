@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"os"
+	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -35,6 +37,14 @@ func TestReplacedStoreDeletesNoBodies(t *testing.T) {
 	r := newRestoreTest(bareCluster(t))
 	files, old := r.nodeInBucket()
 	r.stop(old)
+	_, old = r.up("node", append([]string{"--ship", "off"}, r.pool...)...)
+	r.refused(7, "--copy", "restore", "--from", r.path("cloud.json"), "--data", r.path("restored"))
+	r.stop(old)
+	ask := exec.Command("script", "-qec", strings.Join(r.with(harness.Binary(t), "restore", "--from", r.path("cloud.json"), "--data", r.path("restored")), " "), os.DevNull)
+	ask.Stdin = strings.NewReader("\n")
+	if out, err := ask.CombinedOutput(); err == nil || !strings.Contains(string(out), "--copy") || !strings.Contains(string(out), "nothing has changed") {
+		t.Fatalf("a restore on a terminal: %v\n%s", err, out)
+	}
 	r.run(r.with("restore", "--force", "--from", r.path("cloud.json"), "--data", r.path("restored"))...)
 
 	point, old := r.up("node", append([]string{"--ship", "off"}, r.pool...)...)

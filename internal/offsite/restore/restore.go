@@ -75,15 +75,7 @@ type Result struct {
 // Run restores a single-node store, a cluster, one account or missing mail. Only the rebuild of a
 // single-node store from shipped data and ClusterTarget.TakeOver fence the old host; all others leave the source unchanged.
 func Run(ctx context.Context, opt Options) (_ Result, err error) {
-	defer func() {
-		if errors.Is(err, ship.ErrStale) {
-			err = fmt.Errorf("%w; try again when the provider's replicas have caught up, or restore a backup", err)
-			if !errors.Is(err, objstore.Corrupt) { // --allow-stale does not skip a missing object
-				err = discard.RestoreStale.Check(err, false) // see tolerate
-			}
-		}
-		err = fault.Opening(err)
-	}()
+	defer func() { err = explainFailure(err) }()
 	r := &driver{opt: opt}
 	s, location, open, err := r.open(ctx)
 	if err != nil {
@@ -129,6 +121,17 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 		err = r.dryRun(ctx, s, location, open)
 	}
 	return r.result, err
+}
+
+// explainFailure adds advice and the exit code.
+func explainFailure(err error) error {
+	if errors.Is(err, ship.ErrStale) {
+		err = fmt.Errorf("%w; try again when the provider's replicas have caught up, or restore a backup", err)
+		if !errors.Is(err, objstore.Corrupt) { // --allow-stale does not skip a missing object
+			err = discard.RestoreStale.Check(err, false) // see tolerate
+		}
+	}
+	return fault.Opening(err)
 }
 
 // open finds the source.

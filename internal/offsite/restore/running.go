@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"fmt"
+	"log/slog"
 
 	"pillarbox/internal/core/discard"
 	"pillarbox/objstore/fault"
@@ -42,4 +43,11 @@ func CheckLost(ctx context.Context, opt Options) error {
 		return err
 	}
 	return r.checkLost(ctx, s)
+}
+
+// TakesPool reports whether Run would take a pool from its store.
+func TakesPool(ctx context.Context, opt Options) (bool, error) {
+	opt.Step, opt.Progress, opt.Log = nil, noProgress, slog.New(slog.DiscardHandler)
+	s, _, _, err := (&driver{opt: opt}).open(ctx)
+	return err == nil && opt.takesPool(s), explainFailure(err)
 }

@@ -3,6 +3,7 @@ package shipping
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"pillarbox/objstore/pool"
 	"pillarbox/objstore/ship"
@@ -31,14 +32,22 @@ func (g guarded) Delete(ctx context.Context, names []string) error {
 	return g.Store.Delete(ctx, names)
 }
 
-// stillOwner returns the check for a store whose shipping is off. A store that was restored from
+// guardPaused protects the bodies of a store that does not ship now. A store that was restored from
 // it has the same FSID and the same bodies, so only the pool's epoch tells them apart.
-func stillOwner(src Source, st *ship.State) func(context.Context) error {
-	open := OpenOnce(src.Open, map[string]pool.Store{})
-	return func(ctx context.Context) error {
+func (s *Shipping) guardPaused(ctx context.Context, src Source) {
+	st, open := s.paused, OpenOnce(src.Open, map[string]pool.Store{})
+	if p := src.Map().PoolNamed(st.Pool); p != nil && s.pausedFile {
+		if store, err := open(ctx, p); err == nil { // mayDelete reports a failure
+			s.stopProbes = s.answerProbes(context.WithoutCancel(ctx), store, st.Epoch)
+		}
+	}
+	s.mayDelete = func(ctx context.Context) error {
 		p := src.Map().PoolNamed(st.Pool)
 		if p == nil {
 			return nil
+		}
+		if !s.pausedFile {
+			return fmt.Errorf("cannot check that no restore has replaced this store; add --pool %s=FILE", st.Pool)
 		}
 		store, err := open(ctx, p)
 		if err != nil {
@@ -46,4 +55,12 @@ func stillOwner(src Source, st *ship.State) func(context.Context) error {
 		}
 		return st.CheckOwner(ctx, store)
 	}
+}
+
+// answerProbes keeps a restore from taking the pool over until stop is called.
+func (s *Shipping) answerProbes(ctx context.Context, store pool.Store, epoch uint32) (stop func()) {
+	var responder sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	responder.Go(func() { ship.AnswerProbes(ctx, store, epoch, s.log) })
+	return func() { cancel(); responder.Wait() }
 }

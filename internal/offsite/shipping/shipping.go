@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -58,22 +57,24 @@ type Options struct {
 type Shipping struct {
 	Pool *objstore.Pool // the destination, if Enabled
 
-	opt       Options
-	log       *slog.Logger
-	state     *ship.State
-	paused    *ship.State   // of a directory whose shipping is off, if its pool can be read
-	suspended error         // why a directory that was shipped before is not shipped now
-	retention time.Duration // at the start; applies even while shipping is off or suspended
+	opt        Options
+	log        *slog.Logger
+	state      *ship.State
+	paused     *ship.State   // of a directory that owns a pool, while its shipping is off or suspended
+	pausedFile bool          // that pool's file is given
+	suspended  error         // why a directory that was shipped before is not shipped now
+	retention  time.Duration // at the start; applies even while shipping is off or suspended
 
-	osd       *osd.OSD // set before shipper, like the next four
-	covered   *coverage
-	asOf      func() time.Time
-	stopLag   func()
-	mayDelete func(context.Context) error // set by Start; nil if no shipped data needs the bodies
-	meter     lagMeter
-	shipper   atomic.Pointer[ship.Shipper]
-	armed     atomic.Bool // commits wait for the provider
-	bounded   atomic.Bool // the backlog limit applies
+	osd        *osd.OSD // set before shipper, like the next four
+	covered    *coverage
+	asOf       func() time.Time
+	stopLag    func()
+	mayDelete  func(context.Context) error // set by Start; nil if no shipped data needs the bodies
+	stopProbes func()                      // set by Start; ends the responses of a paused directory to probes
+	meter      lagMeter
+	shipper    atomic.Pointer[ship.Shipper]
+	armed      atomic.Bool // commits wait for the provider
+	bounded    atomic.Bool // the backlog limit applies
 }
 
 // Plan decides where a directory is shipped, before its OSD is opened.
@@ -84,14 +85,14 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 		if err := s.configure(st, st.CopyBodies); err != nil {
 			return nil, err
 		}
+		if st.Claimed {
+			s.paused, s.pausedFile = st, files[st.Pool] != ""
+		}
 	}
 	switch {
 	case opt.Pool == Off:
 		if s.retention > 0 {
 			log.Warn("deleted bodies stay in external pools to protect the retained history; end this with --retention off --yes")
-		}
-		if err == nil && st.Claimed && files[st.Pool] != "" {
-			s.paused = st
 		}
 		return s, nil
 	case errors.Is(err, objstore.NotFound):
@@ -127,7 +128,7 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 	if s.Pool = cm.PoolNamed(st.Pool); s.Pool == nil || s.Pool.Outside == nil {
 		return nil, fault.Usage.Errorf("this store has no external pool %q for log shipping; check --ship and --pool", st.Pool)
 	}
-	s.state = st
+	s.state, s.paused = st, nil
 	return s, nil
 }
 
@@ -213,18 +214,14 @@ func (s *Shipping) WhileStarting(ctx context.Context, open poolconf.Opener, prep
 	if err != nil {
 		return fmt.Errorf("open pool %q: %w", s.Pool.Name, err)
 	}
-	var responder sync.WaitGroup
-	defer responder.Wait()
-	responding, stop := context.WithCancel(ctx)
-	defer stop()
-	responder.Go(func() { ship.AnswerProbes(responding, store, s.state.Epoch, s.log) })
+	defer s.answerProbes(ctx, store, s.state.Epoch)()
 	return prepare(ctx)
 }
 
 // Start begins shipping.
 func (s *Shipping) Start(ctx context.Context, src Source) error {
 	if s.paused != nil {
-		s.mayDelete = stillOwner(src, s.paused)
+		s.guardPaused(ctx, src)
 	}
 	if !s.Enabled() {
 		return nil
@@ -342,6 +339,9 @@ func (s *Shipping) mayGrow() error {
 
 // Close ships what is left and stops.
 func (s *Shipping) Close() error {
+	if s.stopProbes != nil {
+		s.stopProbes()
+	}
 	shipper := s.Shipper()
 	if shipper == nil {
 		return nil
