@@ -158,6 +158,7 @@ var handlers = []handler{
 	handle(moncmd.BackupResult, reportBackupResult),
 	handle(moncmd.BackupRunning, reportRunningBackup),
 	handle(moncmd.BackupExpected, expectBackups),
+	handle(moncmd.ShipEnd, reportLogEnd),
 	handle(moncmd.ShipVerified, reportShippedDamage),
 	handle(moncmd.BackupKey, reportUncopiedKey),
 	handle(moncmd.BackupNeeded, needBackup),

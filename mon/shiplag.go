@@ -18,6 +18,7 @@ import (
 
 const (
 	keyShipped       = db.PrefixRecord + "shipped"
+	keyShippedEnd    = db.PrefixRecord + "shipped-end"
 	keyShippedDamage = db.PrefixRecord + "shipped-damage"
 )
 
@@ -38,6 +39,10 @@ func (m *Monitor) cmdShipReport(ctx context.Context, req moncmd.Lag) (moncmd.Non
 
 func (m *Monitor) cmdShipForked(ctx context.Context, _ moncmd.None) (moncmd.None, error) {
 	return moncmd.None{}, db.WriteRecord(ctx, database{m}, keyShipped, ShippingStatus{Forked: true})
+}
+
+func reportLogEnd(m *Monitor, ctx context.Context, req moncmd.LogEnd) (moncmd.None, error) {
+	return moncmd.None{}, db.WriteRecord(ctx, database{m}, keyShippedEnd, req)
 }
 
 func reportShippedDamage(m *Monitor, ctx context.Context, req moncmd.ShippedDamage) (none moncmd.None, _ error) {
@@ -81,6 +86,11 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 		return errors.Join(err, noteSilentShipper(ctx, m, st))
 	}
 	s.ShipperRevoked = revoked
+	if end, err := db.ReadRecord[moncmd.LogEnd](ctx, database{m}, keyShippedEnd, clientv3.WithSerializable()); err != nil {
+		return err
+	} else if end != nil {
+		s.LogEnd = end.Object
+	}
 	if s.Forked {
 		st.Shipping = s
 		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthErr, Summary: "log shipping has stopped, because the cluster has lost shipped changes",

@@ -72,7 +72,7 @@ func ResetMirrorDir(path string) error {
 }
 
 func removeShipperFiles(d *datadir.Dir) error {
-	return d.Remove(ship.StateFile, ship.PosFile, ship.PartsDir, ship.ResendFile, bookmarksFile, datadir.OSDDir)
+	return d.Remove(ship.StateFile, ship.PosFile, ship.PartsDir, bookmarksFile, datadir.OSDDir)
 }
 
 // openMirror opens the OSD that holds the copy of a cluster.

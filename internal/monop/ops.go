@@ -72,6 +72,7 @@ var (
 	AuditAdd    = returning[moncmd.None](moncmd.AuditAdd)
 
 	BackupStatus = returning[mon.BackupStatus](moncmd.BackupStatus)
+	ShipVerified = returning[moncmd.None](moncmd.ShipVerified)
 	BackupMaxAge = returning[mon.BackupPolicy](moncmd.BackupMaxAge)
 
 	S3UserCreate    = returning[mon.S3Key](moncmd.S3UserCreate)

@@ -181,7 +181,6 @@ func (s *Shipper) finishPicture(ctx context.Context) error {
 	if err := s.publish(ctx, m); err != nil {
 		return err
 	}
-	s.endResend()
 	s.replaced = s.replaced || p.fresh
 	s.ends, s.grown, s.picture, s.stamped = kept, 0, nil, m.Since
 	s.mu.Lock()

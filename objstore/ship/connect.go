@@ -193,11 +193,6 @@ func (s *Shipper) resume(ctx context.Context) error {
 		return s.behind()
 	}
 	s.grown, open.Last = at.Grown, at.Seq-1
-	if s.resendRequested() {
-		s.log.Info("uploading the whole store again, as requested")
-		s.man.Open = open
-		return nil
-	}
 	if _, _, err := s.src.ReadLog(at.To, at.To, 0); errors.Is(err, objstore.NotFound) {
 		s.log.Warn("required log entries are no longer retained; uploading the whole store again", "err", err)
 		s.man.Open = open

@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"context"
 	"maps"
 	"testing"
 	"testing/synctest"
@@ -10,9 +11,13 @@ import (
 func TestResendReplacesLostObjects(t *testing.T) {
 	for _, lost := range []string{partName(1, 1, 0), runName(1, 1, 2), manifestName(1)} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBench(t)
+			b, requested := newBench(t), false
+			damaged := func(_ context.Context, replaced bool) (bool, error) {
+				requested = requested && !replaced
+				return requested, nil
+			}
 			ship := func() Stats {
-				s := b.start(func(o *Options) { o.Every, o.Grow = 30*time.Second, 1<<30 })
+				s := b.start(func(o *Options) { o.Every, o.Grow, o.Damaged = 30*time.Second, 1<<30, damaged })
 				for range 5 {
 					b.src.change()
 					b.settle(s)
@@ -26,8 +31,7 @@ func TestResendReplacesLostObjects(t *testing.T) {
 			if _, _, err := rebuild(t.Context(), b.store, b.keys); err == nil {
 				t.Fatalf("the loss of %s has no effect", lost)
 			}
-			must(t, RequestResend(b.dir))
-			must(t, RequestResend(b.dir))
+			requested = true
 			ship()
 			if state, _, err := rebuild(t.Context(), b.store, b.keys); err != nil || !maps.Equal(state, b.src.state) {
 				t.Errorf("after the loss of %s: %v, %v", lost, state, err)

@@ -124,6 +124,7 @@ func (s *Shipper) shipped(to uint64, size int) {
 	s.mu.Lock()
 	s.pos = to
 	if size > 0 {
+		s.lastObject = s.opt.State.ID + ":" + runName(s.opt.State.Epoch, s.run.Number, s.seq-1)
 		s.stats.Objects++
 		s.stats.Bytes += int64(size)
 	}

@@ -118,21 +118,22 @@ type Shipper struct {
 	nextScan time.Time // no scan for missing copies starts earlier
 	offered  CopyState // in the last manifest that was sent; it may have arrived despite an error
 
-	mu        sync.Mutex           // a leaf
-	wrapped   seal.MasterID        // the master key that the owner mark needs; zero: not known
-	pos       uint64               // shipped up to here
-	sure      uint64               // and to here nobody had taken over afterwards
-	whole     bool                 // the manifest leads there
-	waiting   map[*uint64]struct{} // positions that sure has not reached, of those who wait
-	crowd     int                  // who waited when sure last grew
-	took      time.Duration        // the objects and the look for another owner that they waited for
-	connected bool                 // what is outside is what this data directory shipped
-	failed    error
-	since     time.Time
-	changed   chan struct{} // closed when any of these changes
-	stats     Stats
-	published uint32    // the open run of the last manifest that this process wrote
-	oldest    time.Time // see Oldest
+	mu         sync.Mutex           // a leaf
+	wrapped    seal.MasterID        // the master key that the owner mark needs; zero: not known
+	pos        uint64               // shipped up to here
+	sure       uint64               // and to here nobody had taken over afterwards
+	whole      bool                 // the manifest leads there
+	waiting    map[*uint64]struct{} // positions that sure has not reached, of those who wait
+	crowd      int                  // who waited when sure last grew
+	took       time.Duration        // the objects and the look for another owner that they waited for
+	connected  bool                 // what is outside is what this data directory shipped
+	failed     error
+	since      time.Time
+	changed    chan struct{} // closed when any of these changes
+	stats      Stats
+	published  uint32    // the open run of the last manifest that this process wrote
+	oldest     time.Time // see Oldest
+	lastObject string    // see LogEnd
 
 	now    chan struct{}
 	tried  chan struct{} // closed when the outside store was first asked

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -111,6 +112,27 @@ func (f *Found) CheckCurrent(ctx context.Context, s *Survey) (err error) {
 		return err
 	}
 	f.survey, s.last, s.lastName = s, end, runName(open.Epoch, open.Number, open.Last)
+	return nil
+}
+
+// LogEnd names the owner and the last log object that this process has shipped, or returns "".
+// The pool itself does not show the loss of its newest objects.
+func (s *Shipper) LogEnd() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.whole {
+		return ""
+	}
+	return s.lastObject
+}
+
+// CheckEnd follows CheckCurrent. It fails if the log ends before an earlier LogEnd of the same owner.
+func (f *Found) CheckEnd(logEnd string) error {
+	owner, name, _ := strings.Cut(logEnd, ":")
+	reported := &Survey{checkpoints: map[checkpointID]bool{}}
+	if reported.add(name); owner == f.Mark.ID && f.survey != nil && reported.last.after(f.survey.last) {
+		return fmt.Errorf("object %s was shipped, but is missing: %w", name, objstore.Corrupt)
+	}
 	return nil
 }
 

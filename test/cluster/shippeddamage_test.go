@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore/pool"
@@ -44,6 +45,32 @@ func TestVerifyRepairsShippedLogOfCluster(t *testing.T) {
 		}
 		return meta.Put(t.Context(), o.Name, make([]byte, o.Size))
 	}))
+	r.wantLogRepaired(access)
+}
+
+func TestVerifyFindsLostEndOfLog(t *testing.T) {
+	harness.Long(t)
+	r, point, access := shipToCloud(t)
+	r.write(point+"/"+plainAccount, map[string]string{"1": "the last message"}, map[string]string{})
+	r.shippedUntil(r.path("ship"), time.Now())
+	meta, err := shipping.OpenShipped(t.Context(), r.path("cloud.json"))
+	r.must(err)
+	var last string
+	harness.Eventually(t, "the monitors know the last object", func() bool {
+		time.Sleep(time.Second)
+		r.must(pool.Each(t.Context(), meta, func(o pool.Object) error {
+			if strings.Contains(o.Name, "/r") {
+				last = max(last, o.Name)
+			}
+			return nil
+		}))
+		return strings.Contains(r.printed("status", "--format", "json", "--conf", r.admin)(), "meta/"+last+`"`)
+	})
+	r.must(meta.Delete(t.Context(), []string{last}))
+	r.wantLogRepaired(access)
+}
+
+func (r *restoreTest) wantLogRepaired(access []string) {
 	verify := slices.Concat([]string{"verify", "cloud"}, access)
 	r.wantFailure("add --repair", verify...)
 	r.awaitCheck("POOL_UNRESTORABLE", true)

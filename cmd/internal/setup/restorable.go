@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite/restore"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
@@ -25,7 +27,7 @@ func (m *machine) awaitRestorable(ctx context.Context) error {
 	err := restore.CheckMetadata(ctx, m.opt.Bucket, m.opt.KeyFile)
 	if restore.LacksObjects(err) {
 		m.env.Progress("  uploading the whole store again: " + terminal.OneLine(err))
-		if err := m.resendLog(ctx); err != nil {
+		if err := m.resendLog(ctx, err); err != nil {
 			return err
 		}
 		err = restore.CheckMetadata(ctx, m.opt.Bucket, m.opt.KeyFile)
@@ -54,12 +56,18 @@ func (m *machine) checkOwnsLog(ctx context.Context) error {
 	return err
 }
 
-func (m *machine) resendLog(ctx context.Context) error {
-	if err := systemctl(ctx, "stop", shipService.unit()); err != nil {
+// resendLog has the shipper upload the store again, as 'verify --repair' does, and waits for that.
+func (m *machine) resendLog(ctx context.Context, cause error) error {
+	request := moncmd.ShippedDamage{Cause: cause.Error(), Repair: true}
+	if _, err := call(ctx, m.cluster, monop.ShipVerified, request); err != nil {
 		return err
 	}
-	if err := errors.Join(ship.RequestResend(m.host.settings.Get("ship", "data")), m.startService(ctx, shipService)); err != nil {
-		return err
+	for {
+		if err := m.awaitFirstCopy(ctx); err != nil {
+			return err
+		}
+		if st, err := call(ctx, m.cluster, monop.BackupStatus, moncmd.None{}); err != nil || !st.ShippedRepair {
+			return err
+		}
 	}
-	return m.awaitFirstCopy(ctx)
 }

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/plural"
+	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite/restore"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
@@ -70,7 +71,7 @@ func (v *verifier) checkShipped(ctx context.Context, store pool.Store) error {
 	if v.s.Local != nil {
 		err = v.compareShipped(ctx, store)
 	} else {
-		_, err = v.readShipped(ctx, store, nil)
+		err = v.readToEnd(ctx, store)
 	}
 	var damage moncmd.ShippedDamage
 	switch {
@@ -127,6 +128,23 @@ func (v *verifier) readShipped(ctx context.Context, store pool.Store, into *dige
 		}
 		previous = err.Error()
 	}
+}
+
+// readToEnd also checks that a cluster's log reaches the last object that its shipper has reported.
+func (v *verifier) readToEnd(ctx context.Context, store pool.Store) error {
+	st, err := monop.Status.Call(ctx, v.s.Command, moncmd.None{})
+	if err != nil {
+		return fmt.Errorf("ask the monitors for the end of the shipped log: %w", err)
+	}
+	found, err := v.readShipped(ctx, store, nil)
+	if err != nil || st.Shipping == nil {
+		return err
+	}
+	if err := found.CheckEnd(st.Shipping.LogEnd); err != nil {
+		v.ShippedReadable = false
+		return fmt.Errorf("%w: %w", errUnrestorable, err)
+	}
+	return nil
 }
 
 // compareShipped also compares the shipped data with a stopped single-node store.

@@ -11,6 +11,7 @@ var (
 	BackupVerified  = declare[Lag](Spec{Name: "backup report verified", Access: AnyClient})
 	BackupKey       = declare[UncopiedKey](Spec{Name: "backup report key", Access: AnyClient})
 	ShipReport      = declare[Lag](Spec{Name: "ship report", Access: AnyClient})
+	ShipEnd         = declare[LogEnd](Spec{Name: "ship report end", Access: AnyClient})
 	ShipForked      = declareBare(Spec{Name: "ship report forked", Access: AnyClient})
 	ShipReplaced    = declareBare(Spec{Name: "ship report replaced", Access: AnyClient})
 	ShipVerified    = declare[ShippedDamage](Spec{Name: "ship report verified", Access: AnyClient})
@@ -58,6 +59,13 @@ type Lag struct{ Lag time.Duration }
 func (r *Lag) params() []param {
 	return []param{arg(&r.Lag, duration(notNegative, "shipping lag: %q is not a duration"))}
 }
+
+// LogEnd names the last object of the shipped log.
+type LogEnd struct {
+	Object string `json:"object"`
+}
+
+func (r *LogEnd) params() []param { return []param{arg(&r.Object, shortened())} }
 
 // UncopiedKey names a master key that the checked copy of the key file lacks. It is zero if the copy is current.
 type UncopiedKey struct {

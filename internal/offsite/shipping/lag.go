@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon"
 )
 
@@ -111,11 +112,27 @@ func (s *Shipping) shippedAsOf() time.Time {
 	return s.asOf()
 }
 
+// reportEnd tells the monitors where the shipped log ends, and returns the end that they have.
+func (s *Shipping) reportEnd(ctx context.Context, mons mon.S3Client, recorded string) string {
+	end := s.Shipper().LogEnd()
+	if end == "" || end == recorded {
+		return recorded
+	}
+	ctx, cancel := context.WithTimeout(ctx, lagReportTime)
+	defer cancel()
+	if err := moncmd.ShipEnd.Send(ctx, mons, moncmd.LogEnd{Object: end}, &moncmd.None{}); err != nil {
+		s.log.Debug("cannot report the end of the shipped log; retrying", "err", err)
+		return recorded
+	}
+	return end
+}
+
 // ReportLag sends the lag to a cluster's monitors until ctx ends.
 func (s *Shipping) ReportLag(ctx context.Context, mons mon.S3Client, log *slog.Logger) {
-	for failing := false; ; {
+	for failing, end := false, ""; ; {
 		wait := markInterval
 		if asOf := s.shippedAsOf(); !asOf.IsZero() {
+			end = s.reportEnd(ctx, mons, end)
 			short, cancel := context.WithTimeout(ctx, lagReportTime)
 			err := mons.ReportShipped(short, time.Since(asOf))
 			late := short.Err() != nil

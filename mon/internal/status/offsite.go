@@ -83,6 +83,7 @@ type ShippingStatus struct {
 	Forked     bool      `json:"forked,omitempty"`      // the cluster has lost shipped changes, and shipping has stopped
 
 	ShipperRevoked bool `json:"shipper_revoked,omitempty"` // the last active shipper cannot return
+	LogEnd string `json:"log_end,omitempty"` // the owner and name of the last shipped object
 }
 
 // maxStandbyLag is the lag beyond which health warns at both sites.
