@@ -31,7 +31,7 @@ func verifyCommand() *cli.Command {
 			&cli.BoolFlag{Name: "remove", Usage: "with --data: remove orphaned objects that are at least a week old"},
 			&cli.BoolFlag{Name: "overwritten", Usage: "list encrypted files that were damaged by a reload of an older mount"},
 			&cli.BoolFlag{Name: "repair", Usage: "upload missing and damaged bodies again"},
-			&cli.BoolFlag{Name: "salvage-mdbox", Usage: "with --repair: give up the lost parts of mdbox files, and rewrite the files with their intact messages; stop Dovecot on all hosts first"},
+			&cli.BoolFlag{Name: "salvage-mdbox", Usage: "with --repair: give up the lost parts of mdbox files, and rewrite the files with their intact messages; stop the mounts on all hosts first"},
 			&cli.StringFlag{Name: "cache-dir", Usage: "with --repair: a mount's disk cache `DIR`, or off (default: from this host's settings)"},
 			&cli.StringFlag{Name: "from", Usage: "with --repair: `LOCATION` of the backups, or off (default: from this host's settings)"},
 			formatFlag(),

@@ -83,6 +83,7 @@ func TestWalkthroughBucketRepair(t *testing.T) {
 		w.run(repair)
 	}
 	s1.run("pillarbox health detail | grep M1P1")
+	s1.refuses("pillarbox verify --repair --salvage-mdbox cloud", "is mounted on host")
 	w.follow("2. Remove the messages that have no copy", "mdbox")
 	s1.run(checkMdbox)
 	s1.refuses("pillarbox setup"+withBucket, "add --adopt")

@@ -13,6 +13,9 @@ import (
 	"strings"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/monop"
+	"pillarbox/mon"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
@@ -73,6 +76,9 @@ func (v *verifier) salvage(ctx context.Context, name string, ino objstore.Ino) e
 		if content, s.Messages, err = intactMessages(content, gaps); err != nil {
 			return err
 		}
+		if err := v.checkUnmounted(ctx); err != nil { // the scan may have taken hours
+			return err
+		}
 		if err := v.replace(ctx, dir, file, s, content); err != nil {
 			return err
 		}
@@ -89,7 +95,24 @@ func (v *verifier) salvage(ctx context.Context, name string, ino objstore.Ino) e
 	return v.commit(ctx, damaged)
 }
 
-var errInUse = errors.New("it has changed; stop Dovecot on all hosts")
+var errInUse = errors.New("it has changed; stop the mounts on all hosts")
+
+// checkUnmounted fails while Dovecot may have a storage file open. It would append new mail to the replaced file.
+func (v *verifier) checkUnmounted(ctx context.Context) error {
+	if !v.opt.Salvage || v.s.Local != nil { // a single node is stopped
+		return nil
+	}
+	clients, err := monop.ClientList.Call(ctx, v.s.Command, moncmd.None{})
+	if err != nil {
+		return fmt.Errorf("--salvage-mdbox must list the running mounts, which needs the admin's credentials: %w", err)
+	}
+	for _, c := range clients {
+		if mount := c.Kind == mon.MountClient || c.Kind == mon.UnknownClient; mount && c.Connected && !c.Revoked {
+			return fmt.Errorf("the store is mounted on host %q; before --salvage-mdbox, stop the mail servers and the mount on every host", cmp.Or(c.Host, c.Addr))
+		}
+	}
+	return nil
+}
 
 func (v *verifier) lookup(ctx context.Context, name string) (dir objstore.Ino, file objstore.Attr, err error) {
 	file.Ino = objstore.VolumeRoot(objstore.RootVolume)

@@ -28,7 +28,7 @@ type Options struct {
 	KeyFile  string
 	Remove   bool     // delete old orphaned objects; only in a stopped store
 	Repair   *Sources // nil only checks
-	Salvage  bool     // rewrite the mdbox files that remain damaged; Dovecot must be stopped
+	Salvage  bool     // rewrite the mdbox files that remain damaged; no mount may run
 	Damaged  func(Damage)
 	Progress func(chunks int)
 }
@@ -84,6 +84,9 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	v := &verifier{tree: newTree(s), opt: opt, pool: s.Client.Map().PoolNamed(opt.Pool), referenced: map[string]bool{}, mdboxes: map[string][]lostExtent{}}
 	if v.pool == nil || v.pool.Outside == nil {
 		return nil, fault.Usage.Errorf("there is no external pool %q", opt.Pool)
+	}
+	if err := v.checkUnmounted(ctx); err != nil {
+		return nil, err
 	}
 	v.ForHealth = &adminapi.PoolDamage{Pool: v.pool.ID}
 	open := s.OpenPool
