@@ -167,14 +167,20 @@ func defaultBackupSource(_ *cli.Context, h hostSettings) defaultArgs {
 
 // defaultBackupsOfPath never pairs this host's backups with a path outside its mount.
 func defaultBackupsOfPath(c *cli.Context, h hostSettings) defaultArgs {
-	if c.NArg() > 0 && h.mountPoint() != "" {
-		path, pathErr := mountpoint.Resolve(c.Args().First())
-		point, err := mountpoint.Resolve(h.mountPoint())
-		if pathErr != nil || err != nil || !mountpoint.Within(path, point) {
-			return defaultArgs{}
-		}
+	if c.NArg() > 0 && !h.covers(c.Args().First()) {
+		return defaultArgs{}
 	}
 	return defaultBackupSource(c, h)
+}
+
+// covers reports whether a path is on the mount of the settings, or they name none.
+func (h hostSettings) covers(path string) bool {
+	if h.mountPoint() == "" {
+		return true
+	}
+	path, pathErr := mountpoint.Resolve(path)
+	point, err := mountpoint.Resolve(h.mountPoint())
+	return pathErr == nil && err == nil && mountpoint.Within(path, point)
 }
 
 func defaultRestore(c *cli.Context, h hostSettings) defaultArgs {

@@ -17,6 +17,7 @@ import (
 	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/migration"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/internal/offsite/restore"
 )
 
 func migrationCommand() *cli.Command {
@@ -78,6 +79,16 @@ func migrationOptions(c *cli.Context, args []string) (opt migration.Options, err
 	store := admin.Selector{Path: opt.Dst, Log: errorLog(c)}
 	opt.NeedsBackup = func(moved bool) (bool, error) {
 		return query(c, store, func(s *admin.Store, ctx context.Context) (bool, error) { return s.NeedsBackup(ctx, moved) })
+	}
+	opt.ReadBackup = func(ctx context.Context) error {
+		h, err := loadHostSettings()
+		if err != nil {
+			return err
+		}
+		if source := defaultBackupSource(c, h); source.from != "" && h.covers(opt.Dst) {
+			return restore.CheckMetadata(ctx, source.from, source.keyFile)
+		}
+		return nil // another host writes the backups
 	}
 	return opt, err
 }

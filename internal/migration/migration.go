@@ -58,6 +58,8 @@ type Options struct {
 	// NeedsBackup reports whether the store's backups lack migrated mail. With moved, it first
 	// records that all backups so far do. It may be nil.
 	NeedsBackup func(moved bool) (bool, error)
+	// ReadBackup fails if a restore cannot read the newest backup. It may be nil.
+	ReadBackup func(context.Context) error
 }
 
 // Report is the result of Run.
@@ -117,7 +119,7 @@ func Run(ctx context.Context, opt Options) (_ *Report, err error) {
 		return &m.report, err
 	}
 	err = m.run(ctx)
-	m.judgeBackups()
+	m.judgeBackups(ctx)
 	return &m.report, errors.Join(err, m.saveHistory())
 }
 

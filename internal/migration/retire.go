@@ -86,7 +86,7 @@ func (m *migration) expectMove() error {
 }
 
 // judgeBackups ends every run, because a backup that began during the run may lack accounts.
-func (m *migration) judgeBackups() {
+func (m *migration) judgeBackups(ctx context.Context) {
 	if m.NeedsBackup == nil || m.DryRun {
 		return
 	}
@@ -97,6 +97,14 @@ func (m *migration) judgeBackups() {
 		m.history.Moving, m.history.changed = false, true
 	}
 	if m.report.Retire == Retirable && (needed || err != nil) {
+		m.report.Retire = AfterBackup
+	}
+	if m.report.Retire != Retirable || m.ReadBackup == nil {
+		return
+	}
+	m.Progress("reading the newest backup", 0, 0)
+	if err := m.ReadBackup(ctx); err != nil {
+		m.notice("a restore cannot read the newest backup: " + err.Error())
 		m.report.Retire = AfterBackup
 	}
 }

@@ -1,6 +1,7 @@
 package migration
 
 import (
+	"context"
 	"os"
 	"testing"
 )
@@ -24,4 +25,6 @@ func TestOldDisksWaitForABackup(t *testing.T) {
 	want("after their return", AfterBackup)
 	needed = false
 	want("after a backup", Retirable)
+	o.ReadBackup = func(context.Context) error { return os.ErrNotExist }
+	want("after the loss of the backup", AfterBackup)
 }
