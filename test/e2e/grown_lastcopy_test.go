@@ -333,10 +333,15 @@ func (d lossDrill) backUpElsewhere() {
 
 // wantAllMailInBackup restores the newest backup into a single-node store, and checks the ledger there.
 func (d lossDrill) wantAllMailInBackup(damaged ...string) {
+	d.t.Helper()
+	d.wantAllMailIn(d.withAccess("restore", "--from", d.backups), damaged...)
+}
+
+func (d lossDrill) wantAllMailIn(restore []string, damaged ...string) {
 	t, base := d.t, newBase(d.t)
 	t.Helper()
 	s := &grownServer{site: &site{base: base, mail: base + "/mail"}}
-	out, err := d.Try("s1", d.withAccess("restore", "--from", d.backups, "--data", base+"/data")...)
+	out, err := d.Try("s1", append(restore, "--data", base+"/data")...)
 	unnamed := slices.ContainsFunc(damaged, func(name string) bool { return !strings.Contains(fmt.Sprint(out, err), name) })
 	if unnamed || (err != nil) != (len(damaged) > 0) {
 		t.Fatalf("restoring a backup with the damaged files %q: %v\n%s", damaged, err, out)

@@ -10,6 +10,7 @@ import (
 )
 
 // TestGrownSiteRepairsBucket loses the packs of the tier rule, and repairs them from the backup under load.
+// It then repairs the shipped log, and restores that for a drill.
 func TestGrownSiteRepairsBucket(t *testing.T) {
 	harness.Long(t)
 	g := startGrownSite(t.Context(), t, grownOptions{bucket: true})
@@ -31,4 +32,28 @@ func TestGrownSiteRepairsBucket(t *testing.T) {
 	}
 	g.wantAllMail("after the repair")
 	g.wantBackup()
+	g.step("lose a part of the shipped log", g.repairShippedLog)
+	g.step("a drill", g.drill)
+}
+
+func (g *grownSite) repairShippedLog() {
+	parts, err := filepath.Glob(filepath.Join(g.servers["cloud"].mail, "bodies", coldPool, "meta/*/c*"))
+	ok(g.t, "listing the checkpoint", err)
+	for _, part := range parts {
+		ok(g.t, "deleting a part", os.Remove(part))
+	}
+	refused(g.t, g.Servers, "add --repair", "s1", g.withAccess("verify", coldPool)...)
+	g.AwaitHealth("s1", "POOL_UNRESTORABLE")
+	refused(g.t, g.Servers, "will upload the store again", "s1", g.withAccess("verify", "--repair", "--from", g.backups, "--cache-dir", "off", coldPool)...)
+	lossDrill{g}.awaitNoCheck("POOL_")
+}
+
+func (g *grownSite) drill() {
+	restore := append([]string{"restore", "--from", filepath.Join(g.Dir, coldPool+".json")}, g.keys...)
+	refused(g.t, g.Servers, "--copy", "s1", append(restore, "--data", g.Path("s1", "drill"))...)
+	g.awaitShipped()
+	lossDrill{g}.wantAllMailIn(append(restore, "--copy"))
+	g.deliver("s1", largeUser, largeLetter)
+	g.awaitShipped()
+	g.admin(g.withAccess("verify", coldPool)...)
 }
