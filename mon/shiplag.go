@@ -94,7 +94,7 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 	if s.Forked {
 		st.Shipping = s
 		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthErr, Summary: "log shipping has stopped, because the cluster has lost shipped changes",
-			Detail: []string{"get that mail with 'pillarbox restore' and 'pillarbox rescue', and ship to a new pool from an empty directory"}})
+			Detail: []string{"the pool has mail that the cluster lacks; get it with 'pillarbox restore --copy' and 'pillarbox rescue', and ship to a new pool from an empty directory"}})
 		return nil
 	}
 	st.Shipping, s.LagSeconds = s, m.shippingLag.seconds(s.AsOf, m.now())

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
+	"golang.org/x/term"
 
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/terminal"
@@ -149,13 +151,17 @@ func runRebuild(c *cli.Context) error {
 // confirmTakeOver asks before a takeover that no flag has requested. The pool of a store that is
 // only stopped or cut off looks like that of a lost store.
 func confirmTakeOver(c *cli.Context, opt restore.Options) error {
-	if opt.Dir == "" || opt.Copy || opt.Force || !attended(c) {
+	if opt.Dir == "" || opt.Copy || opt.Force || !term.IsTerminal(int(os.Stdin.Fd())) {
 		return nil
 	}
 	if takes, err := restore.TakesPool(c.Context, opt); !takes {
 		return err
 	}
-	return warnAndAsk(c, "this restore takes the pool and its mail from the old store for good; continue only if that store is lost; for a drill, add --copy", true)
+	tty, err := os.OpenFile("/dev/tty", os.O_WRONLY, 0) // the output may go to a log
+	if err != nil {
+		return warnAndAsk(c, restore.TakeOverWarning, true)
+	}
+	return errors.Join(warn(tty, restore.TakeOverWarning), askToContinue(tty), tty.Close())
 }
 
 // rebuiltError fails a restore that lacks something, and a dry run that could not check everything.

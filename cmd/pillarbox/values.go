@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strconv"
@@ -176,7 +177,11 @@ func warnAndAsk(c *cli.Context, warning string, ask bool) error {
 	if err := warn(c.App.ErrWriter, warning); err != nil || !ask || !attended(c) {
 		return err
 	}
-	_, _ = fmt.Fprint(c.App.ErrWriter, "Continue? [y/N] ")
+	return askToContinue(c.App.ErrWriter)
+}
+
+func askToContinue(w io.Writer) error {
+	_, _ = fmt.Fprint(w, "Continue? [y/N] ")
 	line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
 	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
 		return failure(exitFailure, "not confirmed; nothing has changed")

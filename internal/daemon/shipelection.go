@@ -215,7 +215,7 @@ func (c *candidate) checkSuccession(ctx context.Context, owner ship.Mark) error 
 		foreign := fault.Foreign.Errorf("pool %s belongs to store %s on host %q, which may have been restored from it; this cluster must not ship there", c.opt.Pool, owner.FSID, owner.Host)
 		return errors.Join(foreign, fenceIfReplaced(ctx, c.opt, c.cluster.Cluster(), c.opt.Pool))
 	}
-	ship.AnswerProbe(ctx, c.store, owner.Epoch, c.opt.Log) // no shipper is active
+	ship.AnswerProbe(ctx, c.store, c.opt.Log) // no shipper is active
 	st, err := monop.Status.Call(ctx, c.cluster.Cluster().Member.Mons.Command, moncmd.None{})
 	if err != nil {
 		return err

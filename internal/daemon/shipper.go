@@ -139,6 +139,7 @@ func runShipper(ctx context.Context, opt ShipperOptions) (err error) {
 		return fault.Usage.Errorf("--pool NAME=FILE is missing for the pool that this cluster was shipped to before")
 	}
 	s.open = opt.Pools.Opener(cm.FSID, s.pools)
+	defer s.ship.AnswerProbes(ctx, cm, s.open)()
 	if s.osd, err = openMirror(ctx, dir, cm, s.ship.OSDOptions(osd.Options{OmitBodies: true, Log: opt.Log})); err != nil {
 		return err
 	}
@@ -195,7 +196,7 @@ func (s *shipper) run(ctx context.Context) (err error) {
 	if s.ship.Unshipped() {
 		begin = s.mirror.Seed
 	}
-	if err := s.ship.WhileStarting(ctx, s.open, begin); err != nil {
+	if err := begin(ctx); err != nil {
 		return err
 	}
 	err = s.ship.Start(ctx, shipping.Source{

@@ -14,9 +14,10 @@ import (
 )
 
 // An idle store uploads nothing, so its pool looks like that of a lost store. Before a takeover,
-// a restore therefore writes a probe object, which a running shipper overwrites.
+// a restore therefore writes a probe object, which a running store overwrites.
 
 const (
+	probeName     = Prefix + "probe"
 	probeAsked    = '?'
 	probeAnswered = '!'
 
@@ -24,24 +25,28 @@ const (
 	probeWait  = probeEvery + 5*time.Second // for its response
 )
 
-func probeName(epoch uint32) string { return fmt.Sprintf(Prefix+"%08x/probe", epoch) }
-
-// AnswerProbes calls AnswerProbe until ctx ends. A Shipper does that by itself.
-func AnswerProbes(ctx context.Context, store pool.Store, epoch uint32, log *slog.Logger) {
-	AnswerProbe(ctx, store, epoch, log) // an earlier responder of this process may have just ended
+// AnswerProbes calls AnswerProbe until ctx ends.
+func AnswerProbes(ctx context.Context, store pool.Store, log *slog.Logger) {
+	AnswerProbe(ctx, store, log)
 	for range wait.Ticks(ctx, probeEvery) {
-		AnswerProbe(ctx, store, epoch, log)
+		AnswerProbe(ctx, store, log)
 	}
 }
 
-// AnswerProbe tells a waiting restore that the owner of an epoch is running. A store must also
-// respond while its shipping is stopped, because it still needs its bodies.
-func AnswerProbe(ctx context.Context, store pool.Store, epoch uint32, log *slog.Logger) {
+// MayHaveLog is false for a pool from which no store can be restored.
+func MayHaveLog(ctx context.Context, store pool.Store) bool {
+	_, err := getMark(ctx, store, 1)
+	return !errors.Is(err, objstore.NotFound)
+}
+
+// AnswerProbe tells a waiting restore that a store is running. A store must also respond while
+// it does not ship to the pool, because it still needs its bodies there.
+func AnswerProbe(ctx context.Context, store pool.Store, log *slog.Logger) {
 	state := []byte{0}
-	err := store.Get(ctx, probeName(epoch), 0, state)
+	err := store.Get(ctx, probeName, 0, state)
 	if err == nil && state[0] == probeAsked {
 		log.Warn("a restore wants to take over this store's pool; responding that the store is running")
-		err = store.Put(ctx, probeName(epoch), []byte{probeAnswered})
+		err = store.Put(ctx, probeName, []byte{probeAnswered})
 	}
 	if err != nil && !errors.Is(err, objstore.NotFound) {
 		log.Debug("cannot check for a restore's probe", "err", err)
@@ -55,23 +60,22 @@ func (f *Found) OwnerRuns(ctx context.Context) (runs bool, err error) {
 		next, err := f.readMark(ctx, f.newest)
 		return err == nil && next.OfCluster() && next.FSID == f.Mark.FSID, err
 	}
-	name := probeName(f.Mark.Epoch)
-	if err := f.store.Put(ctx, name, []byte{probeAsked}); err != nil {
-		return false, fmt.Errorf("write object %s: %w", name, err)
+	if err := f.store.Put(ctx, probeName, []byte{probeAsked}); err != nil {
+		return false, fmt.Errorf("write object %s: %w", probeName, err)
 	}
 	for end := time.Now().Add(probeWait); !runs && err == nil && time.Now().Before(end); {
 		if err = wait.Sleep(ctx, time.Second); err == nil {
 			runs, err = f.signOfLife(ctx)
 		}
 	}
-	_ = discard.Markers.Remove(ctx, f.store, []string{name}) // otherwise the next probe replaces it
+	_ = discard.Markers.Remove(ctx, f.store, []string{probeName}) // otherwise the next probe replaces it
 	return runs, err
 }
 
 func (f *Found) signOfLife(ctx context.Context) (bool, error) {
 	state := []byte{0}
-	if err := f.store.Get(ctx, probeName(f.Mark.Epoch), 0, state); err != nil {
-		return false, fmt.Errorf("read object %s: %w", probeName(f.Mark.Epoch), err)
+	if err := f.store.Get(ctx, probeName, 0, state); err != nil {
+		return false, fmt.Errorf("read object %s: %w", probeName, err)
 	}
 	if answered := state[0] == probeAnswered; answered || f.survey == nil {
 		return answered, nil

@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,8 +24,11 @@ func TestProbeFindsRunningOwner(t *testing.T) {
 		s := b.start(func(o *Options) { o.Every = time.Second })
 		b.src.change()
 		b.settle(s)
+		running, stop := context.WithCancel(ctx)
+		go AnswerProbes(running, b.store, s.log)
 		time.Sleep(time.Minute)
 		want("an idle store", find(), true)
+		stop()
 
 		before := find()
 		b.src.change()

@@ -394,8 +394,6 @@ func (s *Shipper) loop(ctx context.Context) {
 	connected := false
 	upkeep, endUpkeep := context.WithCancel(ctx)
 	defer endUpkeep()
-	epoch := s.opt.State.Epoch
-	s.wg.Go(func() { AnswerProbes(upkeep, s.opt.Store, epoch, s.log) })
 	startUpkeep := sync.OnceFunc(func() { s.startUpkeep(upkeep) })
 	tried := sync.OnceFunc(func() { close(s.tried) })
 	defer tried()

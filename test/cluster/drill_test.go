@@ -40,9 +40,9 @@ func TestReplacedStoreDeletesNoBodies(t *testing.T) {
 	_, old = r.up("node", append([]string{"--ship", "off"}, r.pool...)...)
 	r.refused(7, "--copy", "restore", "--from", r.path("cloud.json"), "--data", r.path("restored"))
 	r.stop(old)
-	ask := exec.Command("script", "-qec", strings.Join(r.with(harness.Binary(t), "restore", "--from", r.path("cloud.json"), "--data", r.path("restored")), " "), os.DevNull)
+	ask := exec.Command("script", "-qec", strings.Join(r.with(harness.Binary(t), "restore", "--from", r.path("cloud.json"), "--data", r.path("restored")), " ")+" 2>/dev/null", os.DevNull)
 	ask.Stdin = strings.NewReader("\n")
-	if out, err := ask.CombinedOutput(); err == nil || !strings.Contains(string(out), "--copy") || !strings.Contains(string(out), "nothing has changed") {
+	if out, err := ask.CombinedOutput(); err == nil || !strings.Contains(string(out), "--copy") || !strings.Contains(string(out), "Continue?") {
 		t.Fatalf("a restore on a terminal: %v\n%s", err, out)
 	}
 	r.run(r.with("restore", "--force", "--from", r.path("cloud.json"), "--data", r.path("restored"))...)

@@ -43,8 +43,9 @@ type Local struct {
 	started chan struct{} // closed once shipping has started, or is known to be off
 	packer  *pack.Packer  // may be nil
 
-	about     *shipping.AboutCache
-	backingUp sync.Mutex
+	stopProbes func()
+	about      *shipping.AboutCache
+	backingUp  sync.Mutex
 
 	stopFollowing func() // see followShortenings
 }
@@ -151,6 +152,7 @@ func (l *Local) start(ctx context.Context, s *stack.Stack, session uint64, opt S
 		return about, err
 	}
 	l.about = &shipping.AboutCache{Describe: describe, Users: l.mon.S3Client()}
+	l.stopProbes = l.Shipping.AnswerProbes(ctx, s.Client.Map(), l.OpenPool)
 	err := l.Shipping.Start(ctx, shipping.Source{
 		OSD: l.OSD, Log: l.OSD, Bodies: l.staging, FSID: info.FSID, KeyFile: keyFile, Open: l.OpenPool,
 		About: l.about, Map: s.Client.Map, Refused: l.staging.Refused,
@@ -199,6 +201,9 @@ func (l *Local) setStaged(staged bool) error {
 
 // close closes what is open. After a clean stop with nothing staged, it lowers the format again.
 func (l *Local) close(flushed bool) (err error) {
+	if l.stopProbes != nil {
+		l.stopProbes()
+	}
 	if l.Shipping != nil {
 		err = l.Shipping.Close()
 	}

@@ -24,6 +24,10 @@ type Progress = offsite.Progress
 // may not read the whole cluster, or if ctx ends.
 func (m *Mirror) Begin(ctx context.Context) error {
 	defer m.Report(logEvery, func(p Progress) {
+		if err := m.Forked(); err != nil {
+			m.Log.Error("cannot copy the cluster", "err", err)
+			return
+		}
 		m.Log.Info("copying the cluster", "groups_copied", p.Copied, "groups", p.Groups, "bytes", p.Bytes)
 	})()
 	return m.retry(ctx, func(ended bool, _ error) (bool, error) { return ended, nil })

@@ -9,6 +9,9 @@ import (
 	"pillarbox/objstore/fault"
 )
 
+// TakeOverWarning describes a restore of shipped data into a directory.
+const TakeOverWarning = "this restore takes the pool and its mail from the old store for good; for a drill, cancel it and add --copy"
+
 // takesPool reports whether the restore takes shipped data and its bodies from their store.
 func (o Options) takesPool(s *source) bool {
 	if o.Cluster != nil {
@@ -21,6 +24,9 @@ func (o Options) takesPool(s *source) bool {
 func (r *driver) checkLost(ctx context.Context, s *source) error {
 	if r.opt.Force || !r.opt.takesPool(s) {
 		return nil
+	}
+	if r.opt.Cluster == nil { // no flag has asked for the takeover
+		r.opt.Log.Warn(TakeOverWarning)
 	}
 	r.step("checking that the old store has stopped")
 	runs, err := s.found.OwnerRuns(ctx)

@@ -3,9 +3,14 @@ package shipping
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 
+	"pillarbox/internal/core/wait"
+	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
+	"pillarbox/objstore/pool/poolconf"
 	"pillarbox/objstore/ship"
 )
 
@@ -32,21 +37,16 @@ func (g guarded) Delete(ctx context.Context, names []string) error {
 	return g.Store.Delete(ctx, names)
 }
 
-// guardPaused protects the bodies of a store that does not ship now. A store that was restored from
+// stillOwner returns the check for a store that does not ship now. A store that was restored from
 // it has the same FSID and the same bodies, so only the pool's epoch tells them apart.
-func (s *Shipping) guardPaused(ctx context.Context, src Source) {
+func (s *Shipping) stillOwner(src Source) func(context.Context) error {
 	st, open := s.paused, OpenOnce(src.Open, map[string]pool.Store{})
-	if p := src.Map().PoolNamed(st.Pool); p != nil && s.pausedFile {
-		if store, err := open(ctx, p); err == nil { // mayDelete reports a failure
-			s.stopProbes = s.answerProbes(context.WithoutCancel(ctx), store, st.Epoch)
-		}
-	}
-	s.mayDelete = func(ctx context.Context) error {
+	return func(ctx context.Context) error {
 		p := src.Map().PoolNamed(st.Pool)
 		if p == nil {
 			return nil
 		}
-		if !s.pausedFile {
+		if s.files[st.Pool] == "" {
 			return fmt.Errorf("cannot check that no restore has replaced this store; add --pool %s=FILE", st.Pool)
 		}
 		store, err := open(ctx, p)
@@ -57,10 +57,28 @@ func (s *Shipping) guardPaused(ctx context.Context, src Source) {
 	}
 }
 
-// answerProbes keeps a restore from taking the pool over until stop is called.
-func (s *Shipping) answerProbes(ctx context.Context, store pool.Store, epoch uint32) (stop func()) {
-	var responder sync.WaitGroup
-	ctx, cancel := context.WithCancel(ctx)
-	responder.Go(func() { ship.AnswerProbes(ctx, store, epoch, s.log) })
-	return func() { cancel(); responder.Wait() }
+// AnswerProbes keeps a restore from taking over any of the store's pools until stop is called.
+// An earlier destination still has both a log and bodies in use.
+func (s *Shipping) AnswerProbes(ctx context.Context, cm *objstore.Map, open poolconf.Opener) (stop func()) {
+	var responders sync.WaitGroup
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	for _, name := range slices.Sorted(maps.Keys(s.files)) {
+		if p := cm.PoolNamed(name); s.HasShipped() && p != nil && p.Outside != nil {
+			responders.Go(func() { s.answerProbesIn(ctx, p, open) })
+		}
+	}
+	return func() { cancel(); responders.Wait() }
+}
+
+func (s *Shipping) answerProbesIn(ctx context.Context, p *objstore.Pool, open poolconf.Opener) {
+	store, err := open(ctx, p)
+	for ; err != nil; store, err = open(ctx, p) {
+		s.log.Debug("cannot check for a restore's probe", "pool", p.Name, "err", err)
+		if wait.Sleep(ctx, StallLimit) != nil {
+			return
+		}
+	}
+	if destination := s.Enabled() && s.Pool.ID == p.ID; destination || ship.MayHaveLog(ctx, store) {
+		ship.AnswerProbes(ctx, store, s.log)
+	}
 }

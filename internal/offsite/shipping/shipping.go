@@ -57,36 +57,35 @@ type Options struct {
 type Shipping struct {
 	Pool *objstore.Pool // the destination, if Enabled
 
-	opt        Options
-	log        *slog.Logger
-	state      *ship.State
-	paused     *ship.State   // of a directory that owns a pool, while its shipping is off or suspended
-	pausedFile bool          // that pool's file is given
-	suspended  error         // why a directory that was shipped before is not shipped now
-	retention  time.Duration // at the start; applies even while shipping is off or suspended
+	opt       Options
+	files     poolconf.Files
+	log       *slog.Logger
+	state     *ship.State
+	paused    *ship.State   // of a directory that owns a pool, while its shipping is off or suspended
+	suspended error         // why a directory that was shipped before is not shipped now
+	retention time.Duration // at the start; applies even while shipping is off or suspended
 
-	osd        *osd.OSD // set before shipper, like the next four
-	covered    *coverage
-	asOf       func() time.Time
-	stopLag    func()
-	mayDelete  func(context.Context) error // set by Start; nil if no shipped data needs the bodies
-	stopProbes func()                      // set by Start; ends the responses of a paused directory to probes
-	meter      lagMeter
-	shipper    atomic.Pointer[ship.Shipper]
-	armed      atomic.Bool // commits wait for the provider
-	bounded    atomic.Bool // the backlog limit applies
+	osd       *osd.OSD // set before shipper, like the next four
+	covered   *coverage
+	asOf      func() time.Time
+	stopLag   func()
+	mayDelete func(context.Context) error // set by Start; nil if no shipped data needs the bodies
+	meter     lagMeter
+	shipper   atomic.Pointer[ship.Shipper]
+	armed     atomic.Bool // commits wait for the provider
+	bounded   atomic.Bool // the backlog limit applies
 }
 
 // Plan decides where a directory is shipped, before its OSD is opened.
 func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *slog.Logger) (*Shipping, error) {
-	s := &Shipping{opt: opt, log: log}
+	s := &Shipping{opt: opt, files: files, log: log}
 	st, err := ship.LoadState(dir)
 	if err == nil {
 		if err := s.configure(st, st.CopyBodies); err != nil {
 			return nil, err
 		}
 		if st.Claimed {
-			s.paused, s.pausedFile = st, files[st.Pool] != ""
+			s.paused = st
 		}
 	}
 	switch {
@@ -154,6 +153,9 @@ func (s *Shipping) configure(st *ship.State, bodies bool) error {
 // Enabled reports whether the directory is to be shipped.
 func (s *Shipping) Enabled() bool { return s.state != nil }
 
+// HasShipped reports whether the directory has shipped data, or is about to.
+func (s *Shipping) HasShipped() bool { return s.Enabled() || s.paused != nil }
+
 // Unshipped reports, before Start, whether shipping is certain to begin with a checkpoint,
 // because the directory has neither begun a run nor taken one over.
 func (s *Shipping) Unshipped() bool { return s.Enabled() && s.state.Epoch == 1 && s.state.Runs == 0 }
@@ -207,21 +209,10 @@ type Source struct {
 	AsOf func() time.Time
 }
 
-// WhileStarting calls prepare, which precedes Start and may never end. Meanwhile it keeps a
-// restore from taking the pool over.
-func (s *Shipping) WhileStarting(ctx context.Context, open poolconf.Opener, prepare func(context.Context) error) error {
-	store, err := open(ctx, s.Pool)
-	if err != nil {
-		return fmt.Errorf("open pool %q: %w", s.Pool.Name, err)
-	}
-	defer s.answerProbes(ctx, store, s.state.Epoch)()
-	return prepare(ctx)
-}
-
 // Start begins shipping.
 func (s *Shipping) Start(ctx context.Context, src Source) error {
 	if s.paused != nil {
-		s.guardPaused(ctx, src)
+		s.mayDelete = s.stillOwner(src)
 	}
 	if !s.Enabled() {
 		return nil
@@ -339,9 +330,6 @@ func (s *Shipping) mayGrow() error {
 
 // Close ships what is left and stops.
 func (s *Shipping) Close() error {
-	if s.stopProbes != nil {
-		s.stopProbes()
-	}
 	shipper := s.Shipper()
 	if shipper == nil {
 		return nil
