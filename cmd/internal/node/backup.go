@@ -53,7 +53,7 @@ func (m *mount) lastBackup(ctx context.Context, _ none) (*adminapi.BackupReport,
 
 func (m *mount) backupLocations(ctx context.Context, _ none) ([]accountkeys.BackupLocation, error) {
 	list, err := shipping.BackupLocations(ctx, m.Client)
-	if m.Local != nil && m.Local.Shipping.Enabled() {
+	if m.Local != nil && m.Local.Shipping.HasShipped() {
 		l, _ := m.Local.Shipping.Location()
 		list = append(list, l)
 	}
