@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -96,4 +98,30 @@ func (bs *Backups) replaced(ctx context.Context, times []time.Time, old int, isL
 		}
 	}
 	return expired, kept, nil
+}
+
+// readBackSince reads the objects that a backup has added to an earlier one, and returns the damaged ones.
+func (bs *Backups) readBackSince(ctx context.Context, earlier, t time.Time) (damaged []string, _ error) {
+	added := map[string]bool{}
+	for _, of := range []time.Time{t, earlier} {
+		b, err := bs.Get(ctx, of)
+		if err == nil {
+			_, err = bs.EachObject(ctx, b, func(name string, _ int64) { added[name] = of.Equal(t) })
+		}
+		if err != nil && !errors.Is(err, objstore.Corrupt) { // see gapsOf
+			return nil, err
+		}
+	}
+	maps.DeleteFunc(added, func(_ string, only bool) bool { return !only })
+	damaged, _, err := bs.ReadBack(ctx, slices.Sorted(maps.Keys(added)))
+	return damaged, err
+}
+
+// reportDamaged requests a repair of any objects, and then fails.
+func (bs *Backups) reportDamaged(ctx context.Context, damaged []string) error {
+	if len(damaged) == 0 {
+		return nil
+	}
+	err := fmt.Errorf("object %s is missing or damaged, so an expired backup was kept; run 'pillarbox backup verify' and a backup: %w", damaged[0], objstore.Corrupt)
+	return errors.Join(err, bs.RequestRepair(ctx, damaged))
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pillarbox/objstore"
 )
 
 func TestPruneKeepsLastCopies(t *testing.T) {
@@ -96,6 +98,22 @@ func TestUnreadableManifestKeepsLastCopy(t *testing.T) {
 		must(t, s.opt.Store.Put(t.Context(), whole, []byte("the error page of a proxy")))
 		bodies := len(s.objects(bodyPrefix))
 		if p, err := s.open().Expire(t.Context(), time.Second, "test"); err != nil || p.LastCopies != 1 || len(s.objects(bodyPrefix)) != bodies {
+			t.Errorf("pruned %+v, %v", p, err)
+		}
+	})
+}
+
+func TestPruneReadsTheReplacingBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBackupBench(t)
+		id := b.add()
+		for range 3 {
+			id = b.rewrite(id)
+			b.backUp()
+			time.Sleep(time.Minute)
+		}
+		must(t, b.opt.Store.Put(t.Context(), bodyName(id, uint32(len(b.chunks[id]))), b.chunks[id]))
+		if p, err := b.open().Prune(t.Context(), time.Second, "test"); !errors.Is(err, objstore.Corrupt) || p.Backups != 1 || p.LastCopies != 1 {
 			t.Errorf("pruned %+v, %v", p, err)
 		}
 	})

@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,8 @@ func expiredBackups(times []time.Time, now time.Time, retention time.Duration) (
 // objects of interrupted backups. The newest backup always stays. For writer, see
 // BackupOptions.
 //
-// Prune lists the whole location. If the newest backup lacks objects, it then
+// Prune lists the whole location, and reads the objects that replace the expired backups.
+// If the newest backup lacks objects, it then
 // requests a repair and fails with ErrIncomplete.
 func (bs *Backups) Prune(ctx context.Context, retention time.Duration, writer string) (Pruned, error) {
 	return bs.prune(ctx, retention, writer, true)
@@ -89,6 +91,15 @@ func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer st
 			return err
 		}
 		old, held := expiredBackups(times, time.Now(), retention)
+		var damaged []string
+		if sweep && old > 0 {
+			if damaged, err = bs.readBackSince(ctx, times[0], times[old]); err != nil {
+				return err
+			}
+			for _, name := range damaged {
+				todo.damaged[name] = true
+			}
+		}
 		var plan prunePlan
 		if sweep = sweep || todo.sweep || len(todo.repairs) > 0; !sweep {
 			plan, err = bs.planExpiry(ctx, times, old)
@@ -106,7 +117,7 @@ func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer st
 			return err
 		}
 		p.Backups, p.Held, p.LastCopies = plan.expired, held, old-plan.expired
-		return bs.reportMissing(ctx, plan.missing)
+		return cmp.Or(bs.reportMissing(ctx, plan.missing), bs.reportDamaged(ctx, damaged))
 	})
 	return p, err
 }
