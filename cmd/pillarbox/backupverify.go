@@ -3,13 +3,16 @@ package main
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/offsite/restore"
+	"pillarbox/mon/member"
 )
 
 func verifyBackups(c *cli.Context) error {
@@ -24,7 +27,13 @@ func verifyBackups(c *cli.Context) error {
 	defer interruptible(c)()
 	progress := startProgress(c.App.ErrWriter, "verifying")
 	results, err := restore.VerifyBackups(c.Context, from, c.String("key-file"), at, func(done, total int64) { progress.show("verifying", done, total) })
-	if progress.close(); err != nil {
+	progress.close()
+	if damage := restore.NewestDamage(results, err); damage != nil && at.IsZero() {
+		if err := reportBackupDamage(c, from, damage); err != nil {
+			warningLog(c).Warn("health will not show this damage", "err", err)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	text, bad, advice := "", 0, ""
@@ -43,6 +52,20 @@ func verifyBackups(c *cli.Context) error {
 		err = failure(exitDamaged, "%s %s incomplete%s", plural.Of(bad, len(results), "backup", "backups"), plural.Word(bad, "is", "are"), advice)
 	}
 	return errors.Join(err, showText(c, results, text))
+}
+
+// reportBackupDamage makes health warn until the next backup, if this host backs up to the location.
+func reportBackupDamage(c *cli.Context, location string, damage error) error {
+	h, err := loadHostSettings()
+	if err != nil {
+		return err
+	}
+	if own := defaultBackupSource(c, h).from; own == "" || filepath.Clean(own) != filepath.Clean(location) {
+		return nil
+	}
+	return admin.With(c.Context, admin.Selector{Conf: member.DefaultDir, Host: hostStore, Log: errorLog(c)}, func(s *admin.Store) error {
+		return s.ReportBackupFailure(c.Context, location, fmt.Errorf("'backup verify' cannot read the newest backup: %w", damage))
+	})
 }
 
 func verifiedText(v restore.VerifiedBackup) string {

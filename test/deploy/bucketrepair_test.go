@@ -92,6 +92,8 @@ func TestWalkthroughBucketRepair(t *testing.T) {
 	if out := s1.run("pillarbox setup --dry-run --adopt" + withBucket); strings.Contains(out, "delete") {
 		t.Errorf("--adopt would delete an intact log:\n%s", out)
 	}
+	s1.refuses("find /backup/parts -type f -delete; pillarbox backup verify", "incomplete")
+	s1.run("pillarbox health detail | grep 'cannot read the newest backup'")
 	s1.run("systemctl stop pillarbox-mount; pillarbox health | grep POOL_UNKNOWN")
 
 	s1.awaitShipped()

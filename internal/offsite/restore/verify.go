@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -75,6 +76,18 @@ func VerifyBackups(ctx context.Context, location, keyFile string, at time.Time, 
 	}
 	requestRepair(ctx, backups, results)
 	return results, err
+}
+
+// NewestDamage describes the objects that the newest backup has lost, given the results of
+// VerifyBackups. It returns nil after an outage or with a wrong key.
+func NewestDamage(results []VerifiedBackup, err error) error {
+	if LacksObjects(err) {
+		return err
+	}
+	if n := len(results); n > 0 && len(results[n-1].Damaged) > 0 {
+		return fmt.Errorf("object %s is missing or damaged", results[n-1].Damaged[0])
+	}
+	return nil
 }
 
 // requestRepair records the damaged objects in the location. That fails if the location is read-only or full.
