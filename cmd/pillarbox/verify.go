@@ -112,8 +112,9 @@ func repairSources(c *cli.Context) (*verify.Sources, error) {
 	}
 	unlessOff := func(flag string) string { return when(c.String(flag) != off, c.String(flag)) }
 	s := &verify.Sources{CacheDir: unlessOff("cache-dir"), Backups: unlessOff("from"), Log: warningLog(c)}
-	if s.CacheDir == "" && s.Backups == "" {
-		return nil, usageError("--repair needs copies of the bodies; give --cache-dir DIR, --from LOCATION or both")
+	if s.CacheDir == "" && s.Backups == "" && lacksFlag("cache-dir", "from")(c) {
+		return nil, usageError("--repair needs copies of the bodies; give --cache-dir DIR, --from LOCATION or both; " +
+			"to repair only the shipped log, give --cache-dir off --from off")
 	}
 	return s, nil
 }

@@ -2,6 +2,7 @@ package adminapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -137,7 +138,7 @@ func receive[Req, Line any](ctx context.Context, t Target, e endpoint, req Req, 
 		if res.StatusCode == http.StatusNotFound {
 			return fmt.Errorf("query the Pillarbox process on %s: %s: %w", dir, res.Status, mountpoint.ErrNotServed)
 		}
-		return fmt.Errorf("query the Pillarbox process on %s: %s: %s", dir, res.Status, strings.TrimSpace(string(b)))
+		return fmt.Errorf("query the Pillarbox process on %s: %s", dir, cmp.Or(strings.TrimSpace(string(b)), res.Status))
 	}
 	for dec := json.NewDecoder(res.Body); ; {
 		var line Line

@@ -29,12 +29,12 @@ func (s *Shipper) connect(ctx context.Context) error {
 			return err
 		}
 	}
-	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
+	man, err := s.ownManifest(ctx)
 	if s.copier == nil && s.opt.Chunks != nil && (s.copying() || err == nil && man.Copies != "") {
 		s.copier = &copier{src: s.opt.Chunks, store: s.opt.Store, sealer: s.sealer, log: s.log}
 	}
 	if errors.Is(err, objstore.NotFound) {
-		return nil // everything is to be shipped
+		return s.startOver()
 	}
 	if err != nil {
 		return err
@@ -44,6 +44,29 @@ func (s *Shipper) connect(ctx context.Context) error {
 		return s.behind()
 	}
 	return s.resume(ctx)
+}
+
+// ownManifest reads the manifest. A damaged one counts as missing once the admin has requested a repair.
+func (s *Shipper) ownManifest(ctx context.Context) (*Manifest, error) {
+	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
+	if !errors.Is(err, objstore.Corrupt) {
+		return man, err
+	}
+	if _, stale := s.opt.About(ctx); stale == nil && s.repairRequested(ctx) { // About fetches the request
+		return nil, objstore.NotFound
+	}
+	return nil, fmt.Errorf("%w; nothing can be restored until you run 'pillarbox verify --repair'", err)
+}
+
+// startOver allows a full upload to a pool without a manifest.
+func (s *Shipper) startOver() error {
+	switch st := s.opt.State; {
+	case st.Forked:
+		return ErrAhead
+	case st.Runs > 0:
+		s.log.Warn("the pool has no readable manifest; uploading the whole store; earlier states can no longer be restored")
+	}
+	return nil
 }
 
 // claim finds the owner mark, or makes that of a pool nobody has used.

@@ -234,7 +234,7 @@ func (s *Shipper) remove(ctx context.Context, span Span, forks []Fork) error {
 func (f *Found) At(t time.Time) error {
 	switch oldest := f.Manifest.Oldest(); {
 	case oldest.IsZero():
-		return fmt.Errorf("the pool holds only the newest state, because the store was shipped without --retention: %w", objstore.NotFound)
+		return fmt.Errorf("the pool holds only the newest state, because the store was shipped without --retention; omit --at: %w", objstore.NotFound)
 	case t.Before(oldest):
 		return tooEarly(t, oldest)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestResendReplacesLostObjects(t *testing.T) {
-	for _, lost := range []string{partName(1, 1, 0), runName(1, 1, 2), manifestName(1)} {
+	for i, lost := range []string{manifestName(1), partName(1, 1, 0), runName(1, 1, 2), manifestName(1)} {
 		synctest.Test(t, func(t *testing.T) {
 			b, requested := newBench(t), false
 			damaged := func(_ context.Context, replaced bool) (bool, error) {
@@ -28,6 +28,9 @@ func TestResendReplacesLostObjects(t *testing.T) {
 			b.src.change()
 			ship()
 			must(t, b.store.Delete(t.Context(), []string{lost}))
+			if i == 0 {
+				must(t, b.store.Put(t.Context(), lost, make([]byte, 100)))
+			}
 			if _, _, err := rebuild(t.Context(), b.store, b.keys); err == nil {
 				t.Fatalf("the loss of %s has no effect", lost)
 			}

@@ -326,7 +326,7 @@ func (s *Shipper) alone(ctx context.Context) error {
 	if err := s.own(ctx); err != nil || !s.running() {
 		return err
 	}
-	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
+	man, err := s.ownManifest(ctx)
 	if err == nil && man.Open.Number > s.run.Number {
 		err = fmt.Errorf("a copy of this data directory is served elsewhere, and was shipped last: %w", errCopied)
 	}

@@ -74,7 +74,7 @@ func (r *restoreTest) wantLogRepaired(access []string) {
 	verify := slices.Concat([]string{"verify", "cloud"}, access)
 	r.wantFailure("add --repair", verify...)
 	r.awaitCheck("POOL_UNRESTORABLE", true)
-	r.wantFailure("will upload the store again", append(verify, "--repair", "--cache-dir", r.path("cache"))...)
+	r.wantFailure("will upload the store again", append(verify, "--repair", "--cache-dir", "off", "--from", "off")...)
 	r.awaitCheck("POOL_UNRESTORABLE", false)
 	r.run(r.with("restore", "--dry-run", "--from", r.path("cloud.json"))...)
 }

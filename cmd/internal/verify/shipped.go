@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -151,8 +152,9 @@ func (v *verifier) readToEnd(ctx context.Context, store pool.Store) error {
 func (v *verifier) compareShipped(ctx context.Context, store pool.Store) error {
 	local := v.s.Local
 	for attempt := 1; ; attempt++ {
-		if err := local.Shipping.Shipper().Settle(ctx); err != nil {
-			return err
+		if stalled := local.Shipping.Settle(ctx); stalled != nil {
+			_, damage := v.readShipped(ctx, store, nil)
+			return cmp.Or(damage, stalled)
 		}
 		position, shipped := local.OSD.LoggedTo(), &digest{seed: maphash.MakeSeed()}
 		found, err := v.readShipped(ctx, store, shipped)

@@ -3,6 +3,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"pillarbox/cmd/internal/node"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/core/discard"
+	"pillarbox/internal/offsite/restore"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/pool"
@@ -113,12 +115,21 @@ func Run(ctx context.Context, s *node.Store, opt Options) (*Report, error) {
 	if s.Local != nil && v.ForHealth != nil { // the stopped store saves this for its next start
 		s.Store.SetFailedReads(v.pool.ID, v.ForHealth.Reads)
 	}
-	if err := s.Client.EmptyOutside(ctx); err != nil {
-		return nil, err
+	if s.Local == nil || s.Local.Shipping.Settle(ctx) == nil { // deletions wait for log shipping
+		if err := s.Client.EmptyOutside(ctx); err != nil {
+			return nil, err
+		}
+	} else if opt.Remove {
+		return nil, errors.New("cannot remove objects while log shipping is stalled; run the command without --remove")
 	}
 	v.ShippedErr = v.checkShipped(ctx, store)
 	if s.Local != nil {
-		if err := s.Local.Shipping.RetainedChunks(ctx, open, opt.KeyFile, func(id objstore.ChunkID) { v.referenced[pool.Name(id)] = true }); err != nil {
+		err := s.Local.Shipping.RetainedChunks(ctx, open, opt.KeyFile, func(id objstore.ChunkID) { v.referenced[pool.Name(id)] = true })
+		if restore.LacksObjects(err) {
+			v.ShippedErr = cmp.Or(v.ShippedErr, fmt.Errorf("a part of the retained history is lost: %w; until it expires, "+
+				"'restore --at' fails for some times, and orphaned objects are neither counted nor removed", err))
+			return &v.Report, nil
+		} else if err != nil {
 			return nil, fmt.Errorf("find the bodies of the retained history: %w", err)
 		}
 	}

@@ -19,10 +19,17 @@ func (s *Shipping) Problems() []error {
 	return []error{s.stalled(), s.backlog(), s.covered.problem()}
 }
 
+// lastingFailure is Shipper.Health, except during a brief outage.
+func (s *Shipping) lastingFailure() (since time.Time, err error) {
+	if since, err = s.Shipper().Health(); time.Since(since) < StallLimit && errors.Is(err, objstore.Unavailable) {
+		err = nil
+	}
+	return since, err
+}
+
 func (s *Shipping) stalled() error {
-	since, err := s.Shipper().Health()
-	switch brief := time.Since(since) < StallLimit && errors.Is(err, objstore.Unavailable); {
-	case err != nil && !brief:
+	switch since, err := s.lastingFailure(); {
+	case err != nil:
 		return objstore.PoolBehind.Errorf("nothing was shipped to pool %s for %v, %s pending: %w", s.Pool.Name, time.Since(since).Round(time.Second), humanize.IBytes(s.pending()), err)
 	case !s.Shipper().Whole():
 		return objstore.PoolBehind.Errorf("the initial upload to pool %s is incomplete, so the store cannot be restored from it yet", s.Pool.Name)

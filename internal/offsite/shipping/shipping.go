@@ -307,6 +307,24 @@ func (s *Shipping) Arm(ctx context.Context) error {
 	}
 }
 
+// Settle waits until all changes so far are shipped. It fails if shipping is stalled.
+func (s *Shipping) Settle(ctx context.Context) error {
+	if s.Shipper() == nil {
+		return nil
+	}
+	for upTo := s.osd.LoggedTo(); ; {
+		attempt, cancel := context.WithTimeout(ctx, time.Second)
+		err := s.Shipper().Wait(attempt, upTo)
+		late := attempt.Err() != nil && ctx.Err() == nil
+		if cancel(); err == nil || !late {
+			return err
+		}
+		if _, err := s.lastingFailure(); err != nil {
+			return fmt.Errorf("log shipping is stalled: %w", err)
+		}
+	}
+}
+
 // Bound enforces Options.Backlog from now on. The writes of a start come before it.
 func (s *Shipping) Bound() { s.bounded.Store(s.opt.Backlog > 0 && s.Shipper() != nil) }
 
