@@ -149,10 +149,8 @@ func (h *Host) checkExim(ctx context.Context, r *Result) {
 	if r.failed(err) || e == nil {
 		return
 	}
-	if agents := e.ldaTransports(); len(agents) > 0 && h.dovecotUsesStore(ctx, r) {
-		for _, transport := range agents {
-			transport.checkLDA(r)
-		}
+	for _, transport := range e.ldaTransports() {
+		transport.checkLDA(r)
 	}
 	for _, router := range e.routers {
 		point := router.guarded()

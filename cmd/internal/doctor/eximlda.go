@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"context"
 	"regexp"
 	"slices"
 	"strings"
@@ -21,13 +20,6 @@ func (e *eximSettings) ldaTransports() (transports []eximDriver) {
 	return transports
 }
 
-func (h *Host) dovecotUsesStore(ctx context.Context, r *Result) bool {
-	return slices.ContainsFunc(h.mounts, func(m *mount) bool {
-		server, err := h.dovecotUse(ctx, m)
-		return !r.failed(err) && server != nil
-	})
-}
-
 // shellExit matches a script that outlives its command. A shell may exec its last command.
 var shellExit = regexp.MustCompile(`(?:\|\||;)\s*exit\b *(\d*)`)
 
@@ -44,6 +36,11 @@ func (d eximDriver) keepsMailAfterSignal() bool {
 	if exit[1] != "" {
 		statuses = exit[1:]
 	}
+	return d.defers(statuses...)
+}
+
+// defers reports whether a pipe transport takes each of these exit statuses for a temporary failure.
+func (d eximDriver) defers(statuses ...string) bool {
 	temporary := strings.Fields(strings.ReplaceAll(d.options["temp_errors"], ":", " "))
 	bounces := func(status string) bool { return !slices.Contains(temporary, status) }
 	return d.options["temp_errors"] == "*" || !slices.ContainsFunc(statuses, bounces)
@@ -51,8 +48,13 @@ func (d eximDriver) keepsMailAfterSignal() bool {
 
 func (d eximDriver) checkLDA(r *Result) {
 	r.examined("the transport %s", d.name)
-	if !d.keepsMailAfterSignal() {
-		r.advise("Deliver over LMTP, or copy the manual's command and temp_errors (docs/mail-servers.md#exim-with-dovecot-lda). Then reload Exim.",
-			"Exim's transport %s bounces mail if dovecot-lda dies of a signal, which can happen in an outage.", d.name)
+	const advice = "Deliver over LMTP, or copy the manual's command and temp_errors (docs/mail-servers.md#exim-with-dovecot-lda). Then reload Exim."
+	switch {
+	case d.has("ignore_status"):
+		r.advise("Remove ignore_status, and reload Exim.", "Exim's transport %s discards mail that dovecot-lda cannot store.", d.name)
+	case !d.defers("75"):
+		r.advise(advice, "Exim's transport %s bounces mail in an outage, because its temp_errors lack 75.", d.name)
+	case !d.keepsMailAfterSignal():
+		r.advise(advice, "Exim's transport %s bounces mail if dovecot-lda dies of a signal, which can happen in an outage.", d.name)
 	}
 }

@@ -19,6 +19,8 @@ func TestEximLDAProtection(t *testing.T) {
 		want              Status
 	}{
 		"the manual's":       {"t", documented, OK},
+		"ignored statuses":   {"t", documented + "ignore_status", Problem},
+		"only crashes":       {"t", documented + "temp_errors = 134:135:137:139", Problem},
 		"all statuses":       {"t", documented + "temp_errors = *", OK},
 		"default statuses":   {"t", documented + "temp_errors = 75:73", Problem},
 		"a shell that execs": {"t", strings.Replace(documented, " || exit", "", 1), Problem},
