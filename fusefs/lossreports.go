@@ -1,9 +1,11 @@
 package fusefs
 
 import (
+	"fmt"
 	"sync"
 	"time"
 
+	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/kick"
 	"pillarbox/objstore"
 )
@@ -53,14 +55,21 @@ func (r *raw) knownLosses(thread uint32, dir objstore.Ino) uint64 {
 	return known
 }
 
-// syncFile also spares a long-running Dovecot process the report of earlier losses. Dovecot syncs a
+// syncFile treats a read-only handle like that of a directory: 'sync FILE' follows another command's change.
+//
+// It also spares a long-running Dovecot process the report of earlier losses. Dovecot syncs a
 // message before it names it, and the sync of a file that was open during a loss fails.
 func (r *raw) syncFile(thread uint32, h *handle) error {
 	v := h.Ino().Volume()
 	losses, last := r.fs.Losses(v)
 	err := h.sync(func() error { return h.Fsync(r.ctx) })
-	if err == nil && losses > 0 && time.Since(last) < objstore.LeaseTime && kick.IsDovecot(thread) {
+	switch recent := losses > 0 && time.Since(last) < objstore.LeaseTime; {
+	case err != nil || !recent:
+	case kick.IsDovecot(thread):
 		r.lossReports.add(thread, v, losses)
+	case !h.record.has(flagWritable) && r.lossReports.known(thread, v) < losses:
+		r.lossReports.add(thread, v, losses)
+		return fmt.Errorf("volume %d: %w: %w", v, cachefs.ErrLost, objstore.Fenced)
 	}
 	return err
 }

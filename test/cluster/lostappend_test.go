@@ -71,6 +71,9 @@ func TestLostAppendFencesProcess(t *testing.T) {
 	}
 	want("a delivery that may have lost its rename", lastDelivery(), unix.EAGAIN)
 	want("another program", script(), unix.EAGAIN)
+	if exec.Command("sync", a+"log").Run() == nil {
+		t.Error("'sync FILE' does not report the loss")
+	}
 	want("a delivery that begins after the loss", nextDelivery(), nil)
 	for _, when := range []string{"", " after a reload"} {
 		want("lock"+when, lockWithFcntl(log.Fd(), true), unix.ESTALE)

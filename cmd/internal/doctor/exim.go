@@ -141,7 +141,7 @@ func (h *Host) eximUse(_ context.Context, m *mount) (*mailServer, error) {
 	return server, nil
 }
 
-func (h *Host) checkExim(ctx context.Context, r *Result) {
+func (h *Host) checkExim(_ context.Context, r *Result) {
 	if len(h.mounts) == 0 {
 		return
 	}
