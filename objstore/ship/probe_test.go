@@ -37,6 +37,13 @@ func TestProbeFindsRunningOwner(t *testing.T) {
 		want("a store that only uploads", before, true)
 		want("a stopped store", find(), false)
 
+		for _, want := range []bool{false, true} {
+			if moved, err := find().HasMoved(ctx); err != nil || moved != want {
+				t.Errorf("moved is %v, %v", moved, err)
+			}
+			must(t, MarkMoved(ctx, b.store))
+		}
+
 		_, err := find().ClaimForCluster(ctx, t.TempDir(), "cloud", "fsid")
 		must(t, err)
 		want("a cluster between two shippers", find(), true)

@@ -57,7 +57,16 @@ func (m *mount) backupLocations(ctx context.Context, _ none) ([]accountkeys.Back
 		l, _ := m.Local.Shipping.Location()
 		list = append(list, l)
 	}
-	return list, err
+	files, cm := m.Store.opt.Stack.Pools, m.Client.Map()
+	if err != nil || len(files) < 2 { // a single pool has no predecessor
+		return list, err
+	}
+	open := m.OpenPool
+	if m.Local != nil {
+		open = m.Local.OpenPool
+	}
+	former, err := shipping.FormerLogs(ctx, cm, files, open)
+	return append(list, former...), err
 }
 
 func (m *mount) checkBackup(req adminapi.BackupRequest) error {

@@ -25,6 +25,12 @@ func (r *driver) checkLost(ctx context.Context, s *source) error {
 	if r.opt.Force || !r.opt.takesPool(s) {
 		return nil
 	}
+	if moved, err := s.found.HasMoved(ctx); err != nil {
+		return fmt.Errorf("cannot check that the old store has stopped: %w", err)
+	} else if moved {
+		return discard.TakeOver.Check(fault.Foreign.Errorf("the store now ships to another pool, and still needs the bodies in this one; "+
+			"restore from that pool, or use 'pillarbox restore' with --copy --data DIR"), false)
+	}
 	if r.opt.Cluster == nil { // no flag has asked for the takeover
 		r.opt.Log.Warn(TakeOverWarning)
 	}
