@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/plural"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/restore"
 	"pillarbox/mon/member"
 )
@@ -60,8 +60,12 @@ func reportBackupDamage(c *cli.Context, location string, damage error) error {
 	if err != nil {
 		return err
 	}
-	if own := defaultBackupSource(c, h).from; own == "" || filepath.Clean(own) != filepath.Clean(location) {
+	own := defaultBackupSource(c, h).from
+	if own == "" {
 		return nil
+	}
+	if err := errors.Join(mountpoint.ResolveIfSet(&own), mountpoint.ResolveIfSet(&location)); err != nil || own != location {
+		return err
 	}
 	return admin.With(c.Context, admin.Selector{Conf: member.DefaultDir, Host: hostStore, Log: errorLog(c)}, func(s *admin.Store) error {
 		return s.ReportBackupFailure(c.Context, location, fmt.Errorf("'backup verify' cannot read the newest backup: %w", damage))

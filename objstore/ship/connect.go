@@ -29,12 +29,12 @@ func (s *Shipper) connect(ctx context.Context) error {
 			return err
 		}
 	}
-	man, err := s.ownManifest(ctx)
+	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
 	if s.copier == nil && s.opt.Chunks != nil && (s.copying() || err == nil && man.Copies != "") {
 		s.copier = &copier{src: s.opt.Chunks, store: s.opt.Store, sealer: s.sealer, log: s.log}
 	}
-	if errors.Is(err, objstore.NotFound) {
-		return s.startOver()
+	if unreadable(err) {
+		return s.startOver(ctx, err)
 	}
 	if err != nil {
 		return err
@@ -46,27 +46,24 @@ func (s *Shipper) connect(ctx context.Context) error {
 	return s.resume(ctx)
 }
 
-// ownManifest reads the manifest. A damaged one counts as missing once the admin has requested a repair.
-func (s *Shipper) ownManifest(ctx context.Context) (*Manifest, error) {
-	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
-	if !errors.Is(err, objstore.Corrupt) {
-		return man, err
-	}
-	if _, stale := s.opt.About(ctx); stale == nil && s.repairRequested(ctx) { // About fetches the request
-		return nil, objstore.NotFound
-	}
-	return nil, fmt.Errorf("%w; nothing can be restored until you run 'pillarbox verify --repair'", err)
-}
-
-// startOver allows a full upload to a pool without a manifest.
-func (s *Shipper) startOver() error {
+// startOver allows a full upload to a pool without a readable manifest. If there has been one,
+// the admin must ask for that, because only the manifest leads to the history and shows a rollback.
+func (s *Shipper) startOver(ctx context.Context, cause error) error {
 	switch st := s.opt.State; {
 	case st.Forked:
 		return ErrAhead
-	case st.Runs > 0:
-		s.log.Warn("the pool has no readable manifest; uploading the whole store; earlier states can no longer be restored")
+	case !st.Published && errors.Is(cause, objstore.NotFound):
+		return nil
 	}
-	return nil
+	if _, err := s.opt.About(ctx); err == nil && s.repairRequested(ctx) { // About fetches the request
+		return nil
+	}
+	return fmt.Errorf("nothing can be restored from this pool: %w; undelete that object at the provider, "+
+		"or give up the shipped history with 'pillarbox verify --repair'", cause)
+}
+
+func unreadable(err error) bool {
+	return errors.Is(err, objstore.NotFound) || errors.Is(err, objstore.Corrupt)
 }
 
 // claim finds the owner mark, or makes that of a pool nobody has used.

@@ -27,11 +27,17 @@ func (s *Shipper) publish(ctx context.Context, m *Manifest) error {
 	if err := s.own(ctx); err != nil {
 		return err
 	}
-	s.man = m
+	s.man, s.manLost = m, false
 	s.mu.Lock()
 	s.whole, s.oldest, s.published = s.leads(m), m.Oldest(), m.Open.Number
 	s.mu.Unlock()
 	s.collect(ctx)
+	if st := s.opt.State; !st.Published {
+		st.Published = true
+		if err := st.Save(); err != nil { // the manifest is in force, and the next Save makes up for it
+			s.log.Warn("cannot save the state of log shipping", "err", err)
+		}
+	}
 	return nil
 }
 
@@ -89,7 +95,11 @@ func (s *Shipper) refresh(ctx context.Context) error {
 	if err := s.swept(ctx); err != nil {
 		return err
 	}
-	if m := *s.man; s.running() && m.Open.Number == s.run.Number && m.outdated(s.cutoff()) {
+	m := *s.man
+	if current := s.running() && m.Open.Number == s.run.Number; current && (s.manLost || m.outdated(s.cutoff())) {
+		if s.manLost {
+			s.log.Warn("the manifest in the external pool is missing or damaged; writing it again")
+		}
 		if err := s.publish(ctx, &m); err != nil {
 			return err
 		}

@@ -45,3 +45,28 @@ func TestResendReplacesLostObjects(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyRunningShipperReplacesManifest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		slow := func(o *Options) { o.Every, o.Grow = time.Second, 1<<30 }
+		s := b.start(slow)
+		b.src.change()
+		b.settle(s)
+		must(t, b.store.Put(t.Context(), manifestName(1), make([]byte, 100)))
+		b.src.change()
+		time.Sleep(time.Minute)
+		if state, _, err := rebuild(t.Context(), b.store, b.keys); err != nil || !maps.Equal(state, b.src.state) {
+			t.Errorf("with a running shipper: %v, %v", state, err)
+		}
+		must(t, s.Close())
+
+		must(t, b.store.Delete(t.Context(), []string{manifestName(1)}))
+		s = b.start(slow)
+		time.Sleep(time.Minute)
+		if _, err := s.Health(); err == nil || s.Stats().Checkpoints > 0 {
+			t.Errorf("after a restart: %+v, %v", s.Stats(), err)
+		}
+		_ = s.Close() // it has not shipped
+	})
+}

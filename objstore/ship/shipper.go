@@ -94,6 +94,7 @@ type Shipper struct {
 
 	// Of the loop only.
 	man     *Manifest // as it is outside; nil: none
+	manLost bool      // the last read of the manifest has found none, or a damaged one
 	run     Run       // that goes on
 	seq     uint64    // of its next object
 	before  Salt
@@ -326,11 +327,11 @@ func (s *Shipper) alone(ctx context.Context) error {
 	if err := s.own(ctx); err != nil || !s.running() {
 		return err
 	}
-	man, err := s.ownManifest(ctx)
+	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
 	if err == nil && man.Open.Number > s.run.Number {
 		err = fmt.Errorf("a copy of this data directory is served elsewhere, and was shipped last: %w", errCopied)
 	}
-	if errors.Is(err, objstore.NotFound) { // before the first checkpoint
+	if s.manLost = unreadable(err); s.manLost { // also before the first checkpoint
 		return nil
 	}
 	return err

@@ -32,6 +32,8 @@ type State struct {
 
 	CopyBodies bool `json:"copy_bodies,omitempty"` // the chunks of OSD pools are shipped too
 
+	Published bool `json:"published,omitempty"` // the epoch has had a manifest
+
 	Forked bool `json:"forked,omitempty"` // see ErrAhead
 
 	Pos Position `json:"-"`

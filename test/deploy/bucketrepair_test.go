@@ -110,9 +110,12 @@ func TestAdoptRepairsPartOfLog(t *testing.T) {
 	s1 := newBucketSite(t, s3, "s1").hosts["s1"]
 	s1.run(newServer + withBucket)
 	const adopt, resent = "pillarbox setup --adopt" + withBucket + " 2>&1", "uploading the whole store again"
-	for _, kind := range []string{"c", "r"} { // the last part of the checkpoint; the end of the log
+	for _, kind := range []string{"c", "r", "manifest"} { // the last part of the checkpoint; the end of the log
 		s1.deliverLarge(kind)
 		s1.awaitShipped()
+		if kind == "manifest" { // a running shipper writes it again
+			s1.run("systemctl stop pillarbox-ship")
+		}
 		deleteObjects(s1, s3, func(names []string) []string {
 			names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, "meta/00000001/"+kind) })
 			return names[len(names)-1:]

@@ -9,6 +9,7 @@ import (
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/offsite/restore"
+	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 	"pillarbox/objstore/ship"
@@ -18,6 +19,11 @@ import (
 // objects that it uploaded earlier, so the log of an adopted bucket is also read back.
 func (m *machine) awaitRestorable(ctx context.Context) error {
 	adoptsLog := m.bucket.adopt && m.host.settings.Get("ship", "ship") == m.bucket.pool
+	if adoptsLog {
+		if err := m.replaceLostManifest(ctx); err != nil {
+			return err
+		}
+	}
 	if err := m.awaitFirstCopy(ctx); err != nil || !adoptsLog {
 		return err
 	}
@@ -26,7 +32,6 @@ func (m *machine) awaitRestorable(ctx context.Context) error {
 	}
 	err := restore.CheckMetadata(ctx, m.opt.Bucket, m.opt.KeyFile)
 	if restore.LacksObjects(err) {
-		m.env.Progress("  uploading the whole store again: " + terminal.OneLine(err))
 		if err := m.resendLog(ctx, err); err != nil {
 			return err
 		}
@@ -36,6 +41,24 @@ func (m *machine) awaitRestorable(ctx context.Context) error {
 		return fmt.Errorf("cannot read the shipped log back: %w; see docs/bucket-repair.md", err)
 	}
 	return nil
+}
+
+// replaceLostManifest lets a shipper continue that has stopped at the loss of its manifest.
+func (m *machine) replaceLostManifest(ctx context.Context) error {
+	st, err := ship.LoadState(m.host.settings.Get("ship", "data"))
+	if errors.Is(err, objstore.NotFound) {
+		return nil
+	} else if err != nil || !st.Published {
+		return err
+	}
+	found, _, err := shipping.Find(ctx, m.bucket.store, m.opt.KeyFile)
+	if err == nil && found.Mark.Epoch < st.Epoch {
+		err = fmt.Errorf("the newest manifest is missing: %w", objstore.NotFound)
+	}
+	if restore.LacksObjects(err) {
+		return m.resendLog(ctx, err)
+	}
+	return err
 }
 
 // checkOwnsLog fails unless this host has the active shipper. Only the restart of that shipper
@@ -58,6 +81,7 @@ func (m *machine) checkOwnsLog(ctx context.Context) error {
 
 // resendLog has the shipper upload the store again, as 'verify --repair' does, and waits for that.
 func (m *machine) resendLog(ctx context.Context, cause error) error {
+	m.env.Progress("  uploading the whole store again: " + terminal.OneLine(cause))
 	request := moncmd.ShippedDamage{Cause: cause.Error(), Repair: true}
 	if _, err := call(ctx, m.cluster, monop.ShipVerified, request); err != nil {
 		return err

@@ -113,7 +113,7 @@ func Plan(dir string, opt Options, files poolconf.Files, cm *objstore.Map, log *
 	case st.Forked && opt.Pool != st.Pool && files[opt.Pool] != "":
 		log.Warn("log shipping starts over; the earlier pool keeps its data", "pool", opt.Pool, "earlier", st.Pool)
 		st.Pool, st.ID, st.Epoch, st.Runs, st.Checkpoints = opt.Pool, ship.NewID(), 1, 0, 0
-		st.Claimed, st.Forked, st.Pos = false, false, ship.Position{}
+		st.Claimed, st.Published, st.Forked, st.Pos = false, false, false, ship.Position{}
 		if err := st.Save(); err != nil {
 			return nil, err
 		}
