@@ -82,8 +82,8 @@ type ShippingStatus struct {
 	LagSeconds *int64    `json:"lag_seconds,omitempty"` // the age of AsOf; nil if it is unknown
 	Forked     bool      `json:"forked,omitempty"`      // the cluster has lost shipped changes, and shipping has stopped
 
-	ShipperRevoked bool `json:"shipper_revoked,omitempty"` // the last active shipper cannot return
-	LogEnd string `json:"log_end,omitempty"` // the owner and name of the last shipped object
+	ShipperRevoked bool   `json:"shipper_revoked,omitempty"` // the last active shipper cannot return
+	LogEnd         string `json:"log_end,omitempty"`         // the owner and name of the last shipped object
 }
 
 // maxStandbyLag is the lag beyond which health warns at both sites.
