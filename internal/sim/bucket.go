@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"pillarbox/cachefs/stack"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/simhook"
 	"pillarbox/internal/daemon"
@@ -161,6 +162,7 @@ func (a *bucketAdmin) drill() {
 // loseGroups destroys the disk without the root's group, and follows "A group has lost all replicas".
 // The shipper's host may fail at the same time or later.
 func (a *bucketAdmin) loseGroups() {
+	a.await("delete the former replicas", time.Second, a.checkNoFormerReplica)
 	cm := a.clusterMap()
 	lost, shipperFails := a.osdNode(1-cm.Acting(cm.Meta(), 0)[0]), a.rng.IntN(3)
 	if a.stop(lost); shipperFails == 1 {
@@ -186,6 +188,23 @@ func (a *bucketAdmin) loseGroups() {
 	})
 	time.Sleep(2 * daemon.MinTakeOverAfter)
 	a.trace.add(faultEvent, "two more nights: error %v", errors.Join(a.nightly.run(), a.nightly.run()))
+}
+
+// checkNoFormerReplica fails while an OSD still has a group that has moved away. That group cannot be given up.
+func (a *bucketAdmin) checkNoFormerReplica() error {
+	st, err := a.monitor.Status(a.ctx)
+	if err != nil {
+		return err
+	}
+	cm := a.clusterMap()
+	for pg := range uint32(cm.Meta().PGs) {
+		for _, o := range st.OSDs {
+			if o.ID != cm.Acting(cm.Meta(), pg)[0] && (o.Report == nil || !lostgroup.Set(o.Report.Absent).Has(pg)) {
+				return fmt.Errorf("osd.%d may have group %d", o.ID, pg)
+			}
+		}
+	}
+	return nil
 }
 
 // checkBackups requires that each message of a complete backup is still in some backup.
