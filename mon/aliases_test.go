@@ -40,6 +40,7 @@ var (
 		Forked     bool
 
 		ShipperRevoked bool
+		LogEnd         string
 	}{})
 	_ = SiteStatus(struct {
 		Role       objstore.SiteRole
