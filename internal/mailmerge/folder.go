@@ -2,7 +2,7 @@
 // translates their keywords, gives them new UIDs, and has the server recount its quota.
 //
 // Restores from the trash and from backups use it on a mount, and rescues use it without one.
-// Each of them decides which messages are missing, and copies their contents.
+// Each of them makes a Plan of the missing messages, which a Sequence checks, applies and confirms.
 package mailmerge
 
 import (
@@ -11,8 +11,10 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 
@@ -21,7 +23,14 @@ const (
 	QuotaFile   = "maildirsize"
 	CourierUIDs = "courierimapuiddb"
 	IndexLog    = "dovecot.index.log"
+	RightsList  = "dovecot-acl-list" // a cache of the shared folders, which Dovecot rebuilds
 )
+
+// RightsFiles control who may use a folder. The first is Dovecot's ACL.
+var RightsFiles = []string{"dovecot-acl", "dovecot-shared", "courierimapacl"}
+
+// MaxAdd is how many messages one call of Folder.Add should create.
+const MaxAdd = 32
 
 const (
 	maxUIDList = 1 << 30
@@ -52,6 +61,7 @@ type Folder struct {
 	path     string
 	dryRun   bool
 	keywords maildir.Keywords // as last read or written
+	nextLock time.Time        // until then, Add leaves the lock to the mail server
 }
 
 // NewFolder returns the folder at a path. In a dry run, it need not exist, and the caller must not use Add.
@@ -64,7 +74,8 @@ func (f *Folder) file(name string) string { return path.Join(f.path, name) }
 // Add calls create, which must put messages into the folder. Those named in renumber get new UIDs.
 //
 // Dovecot's UID list keeps expunged messages for a while. If several return under their old UIDs,
-// Dovecot shows one and stops looking. The list stays locked until the files exist.
+// Dovecot shows one and stops looking. The list stays locked until the files exist. Deliveries
+// poll for that lock, so create should only link finished files, and Add holds it at most half of the time.
 func (f *Folder) Add(ctx context.Context, renumber []string, create func()) error {
 	list, err := f.to.Stat(ctx, f.file(maildir.UIDListFile))
 	if err != nil {
@@ -75,7 +86,11 @@ func (f *Folder) Add(ctx context.Context, renumber []string, create func()) erro
 		return f.requestRecount(ctx)
 	}
 	lines := func(old string) string { return maildir.NewUIDs(old, slices.Sorted(slices.Values(renumber))) }
+	if err := wait.Sleep(ctx, max(0, time.Until(f.nextLock))); err != nil {
+		return err
+	}
 	err = f.to.WithLock(ctx, f.file(maildir.UIDListLock), func() error {
+		defer func(locked time.Time) { f.nextLock = time.Now().Add(time.Since(locked)) }(time.Now())
 		if err := f.to.Append(ctx, f.file(maildir.UIDListFile), maxUIDList, lines); err != nil {
 			return fmt.Errorf("assign new UIDs: %w", err)
 		}

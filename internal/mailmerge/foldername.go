@@ -1,0 +1,36 @@
+package mailmerge
+
+import (
+	"slices"
+	"strings"
+)
+
+// DboxMails is the directory that makes its parent an sdbox or mdbox folder.
+const DboxMails = "dbox-Mails"
+
+// FolderName has the levels of a folder's name in modified UTF-7. It is empty for a Maildir's inbox.
+type FolderName []string
+
+// NameOf returns the name of a folder's directory below the top of its Maildir or dbox.
+func NameOf(top, dir string) FolderName {
+	rest, separator := strings.TrimPrefix(dir, strings.TrimSuffix(top, "/")), '/'
+	if folder, dbox := strings.CutSuffix(rest, "/"+DboxMails); dbox {
+		rest = strings.TrimPrefix(folder, "/mailboxes")
+	} else if dotted, is := strings.CutPrefix(rest, "/."); is {
+		rest, separator = dotted, '.'
+	}
+	return strings.FieldsFunc(rest, func(r rune) bool { return r == separator })
+}
+
+// trashNames are the folders to which common mail programs move deleted mail.
+var trashNames = []string{
+	"Trash", "Deleted Items", "Deleted Messages", "Papierkorb", "Gel&APY-schte Elemente", "Corbeille", "Papelera", "Cestino", "Prullenbak",
+}
+
+// IsTrash reports whether the folder is the IMAP folder for deleted mail, or lies below it.
+func (n FolderName) IsTrash() bool {
+	if len(n) > 0 && n[0] == "INBOX" {
+		n = n[1:]
+	}
+	return len(n) > 0 && slices.ContainsFunc(trashNames, func(name string) bool { return strings.EqualFold(name, n[0]) })
+}
