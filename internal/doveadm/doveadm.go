@@ -2,11 +2,12 @@
 package doveadm
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"slices"
@@ -27,6 +28,7 @@ type Runner struct {
 	user    []string            // follow it
 	owner   *syscall.Credential // nil for the caller
 	env     []string            // nil for the caller's
+	inbox   string              // its directory, which may be missing
 }
 
 // Row has the fields of doveadm's output that are used.
@@ -40,40 +42,62 @@ type Row struct {
 	Size       json.Number `json:"size.virtual"`
 	From       string      `json:"hdr.from.utf8"`
 	Subject    string      `json:"hdr.subject.utf8"`
+	File       string      `json:"storageid"` // in a Maildir, without flags
+	KeyID      string      `json:"pubid"`
+
+	// A quota.
+	Root  string `json:"root"`
+	Type  string `json:"type"`
+	Value string `json:"value"`
+	Limit string `json:"limit"`
 }
 
 // Run runs a command, which may include options, and returns its output.
 func (d Runner) Run(ctx context.Context, command string, args ...string) (rows []Row, _ error) {
+	var out bytes.Buffer
+	if err := d.run(ctx, &out, "json", command, args...); err != nil || out.Len() == 0 {
+		return nil, err
+	}
+	if err := json.Unmarshal(out.Bytes(), &rows); err != nil {
+		return nil, fmt.Errorf("doveadm %s: %w", command, err)
+	}
+	return rows, nil
+}
+
+func (d Runner) run(ctx context.Context, out io.Writer, format, command string, args ...string) error {
 	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, "doveadm", slices.Concat(d.options, []string{"-f", "json"}, strings.Fields(command), d.user, []string{"--"}, args)...)
+	cmd := exec.CommandContext(ctx, "doveadm", slices.Concat(d.options, []string{"-f", format}, strings.Fields(command), d.user, []string{"--"}, args)...)
 	cmd.Stderr, cmd.Env, cmd.SysProcAttr = &stderr, d.env, &syscall.SysProcAttr{Credential: d.owner}
-	cmd.ExtraFiles = d.Locks
+	cmd.Stdout, cmd.ExtraFiles = out, d.Locks
 	if d.owner != nil {
 		cmd.Dir = "/"
 	}
-	out, err := cmd.Output()
-	if err == nil && len(out) > 0 {
-		err = json.Unmarshal(out, &rows)
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("doveadm %s: %w: %.500s", command, err, strings.Join(strings.Fields(stderr.String()), " "))
 	}
-	if err != nil {
-		return nil, fmt.Errorf("doveadm %s: %w: %.500s", command, err, strings.Join(strings.Fields(stderr.String()), " "))
+	return nil
+}
+
+// path returns a folder's directory of the kind "mailbox" or "index", or "". The folder need not exist.
+func (d Runner) path(ctx context.Context, kind, name string) (string, error) {
+	rows, err := d.Run(ctx, "mailbox path -t "+kind, name)
+	if len(rows) != 1 {
+		return "", err
 	}
-	return rows, nil
+	return mountpoint.Resolve(rows[0].Path)
 }
 
 // firstServing returns the first candidate whose inbox is in a directory.
 func firstServing(ctx context.Context, dir string, candidates []Runner) (Runner, error) {
 	var first error
 	for _, d := range candidates {
-		rows, err := d.Run(ctx, "mailbox path", "INBOX")
-		if len(rows) == 1 {
-			if inbox, err := mountpoint.Resolve(rows[0].Path); err == nil && mountpoint.Within(inbox, dir) {
-				return d, nil
-			}
+		var err error
+		if d.inbox, err = d.path(ctx, "mailbox", "INBOX"); err == nil && mountpoint.Within(d.inbox, dir) {
+			return d, nil
 		}
-		first = cmp.Or(first, err)
+		first = cmp.Or(first, err, error(errNoUser))
 	}
-	return Runner{}, cmp.Or(first, errors.New("it is not the location of a Dovecot user's inbox"))
+	return Runner{}, first
 }
 
 // Live finds the user of the running Dovecot whose inbox is in dir, which is at or below an account.
@@ -85,7 +109,7 @@ func Live(ctx context.Context, conf, account, dir string) (Runner, error) {
 	var candidates []Runner
 	for _, user := range dovecot.UserNames(account) {
 		if strings.ContainsAny(user, "*?") {
-			return Runner{}, errors.New("doveadm would take the account's name for a pattern")
+			return Runner{}, errPattern
 		}
 		candidates = append(candidates, Runner{options: options, user: []string{"-u", user}})
 	}

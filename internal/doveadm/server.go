@@ -1,0 +1,105 @@
+package doveadm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+)
+
+// Exit codes of doveadm.
+const (
+	exitUsage  = 64
+	exitNoUser = 67
+)
+
+// absence says why this host has no Dovecot to ask about some mail.
+type absence string
+
+func (a absence) Error() string { return string(a) }
+
+const (
+	errNotRunning absence = "Dovecot does not run on this host, or needs --dovecot-conf"
+	errNoUser     absence = "it is not the location of a Dovecot user's inbox"
+	errPattern    absence = "doveadm would take the account's name for a pattern"
+	errNotOwn     absence = "the folder is not among those of the account's Dovecot user"
+)
+
+// Server is the Dovecot of this host, which may not exist. It is safe for concurrent use.
+type Server struct {
+	Conf string // "" for the default configuration
+
+	once       sync.Once
+	err        error
+	globalKeys bool // of mail_crypt
+}
+
+// User finds the user whose inbox is in an account. It creates nothing.
+func (s *Server) User(ctx context.Context, account string) (*User, error) {
+	if s.once.Do(func() { s.err = s.find(ctx) }); s.err != nil {
+		return nil, s.err
+	}
+	d, err := Live(ctx, s.Conf, account, account)
+	if exitCode(err) == exitNoUser {
+		err = errNoUser
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &User{Runner: d, globalKeys: s.globalKeys, dirs: map[string]string{"INBOX": d.inbox}}, nil
+}
+
+func (s *Server) find(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, "doveconf", "-a")
+	if s.Conf != "" {
+		cmd.Args = append(cmd.Args, "-c", s.Conf)
+	}
+	out, err := cmd.Output()
+	if err != nil && s.Conf == "" {
+		return errNotRunning
+	} else if err != nil {
+		return fmt.Errorf("doveconf cannot read %q: %w", s.Conf, err)
+	}
+	var base string
+	base, s.globalKeys = parseSettings(string(out))
+	text, err := os.ReadFile(filepath.Join(base, "master.pid"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if pid, err := strconv.Atoi(strings.TrimSpace(string(text))); err != nil || errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
+		return errNotRunning
+	}
+	return nil
+}
+
+// parseSettings reads the output of doveconf.
+func parseSettings(text string) (baseDir string, globalKeys bool) {
+	for line := range strings.SplitSeq(text, "\n") {
+		if dir, found := strings.CutPrefix(line, "base_dir = "); found {
+			baseDir = dir
+		}
+		if words := strings.Fields(line); len(words) > 2 && strings.Contains(words[0], "crypt_global_private_key") {
+			globalKeys = true
+		}
+	}
+	return baseDir, globalKeys
+}
+
+func exitCode(err error) int {
+	if exit, is := errors.AsType[*exec.ExitError](err); is {
+		return exit.ExitCode()
+	}
+	return 0
+}
+
+// lacksPlugin reports whether doveadm does not know a command.
+func lacksPlugin(err error) bool {
+	return err != nil && (exitCode(err) == exitUsage || strings.Contains(err.Error(), "Unknown command"))
+}
