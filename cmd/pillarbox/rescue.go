@@ -25,17 +25,24 @@ func rescueCommand() *cli.Command {
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
 			&cli.StringSliceFlag{Name: "pool", Usage: "external pool and its credentials file, as `NAME=FILE`"},
 			&cli.BoolFlag{Name: "deleted", Usage: "also deliver the messages that were deleted after an OSD had stopped"},
+			&cli.StringFlag{Name: "mount", Usage: "have this host's Dovecot confirm the delivered mail, through the cluster's mount at `DIR`"},
+			&cli.StringFlag{Name: "dovecot-conf", Usage: "with --mount: configuration `FILE` for doveadm"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only list the files"}),
 		Action: func(c *cli.Context) error {
 			store, err := storeOptions(c)
 			if err := cmp.Or(errorOf(operands(c, "SOURCE...")), err); err != nil {
 				return err
 			}
+			if c.IsSet("dovecot-conf") && !c.IsSet("mount") {
+				return usageError("--dovecot-conf needs --mount")
+			}
 			sel := selector(c)
 			sel.Host = nil // the settings may still name the store that is being rescued
 			return showRescue(c, "The sources can be emptied.\n", "; keep the sources until you have dealt with each 'failed' line", func(progress func(int64)) (*rescue.Report, error) {
 				return query(c, sel, func(s *admin.Store, ctx context.Context) (*rescue.Report, error) {
-					return s.Rescue(ctx, c.Args().Slice(), store.Stack, rescue.Options{DryRun: c.Bool("dry-run"), Deleted: c.Bool("deleted"), Progress: progress})
+					return s.Rescue(ctx, c.Args().Slice(), store.Stack, rescue.Options{
+						DryRun: c.Bool("dry-run"), Deleted: c.Bool("deleted"), Mount: c.String("mount"), DovecotConf: c.String("dovecot-conf"), Progress: progress,
+					})
 				})
 			})
 		},
@@ -54,7 +61,7 @@ func showRescue(c *cli.Context, success, remedy string, run func(progress func(f
 	}
 	text := rescuedText(r)
 	if c.Bool("dry-run") {
-		text = "This is a dry run. Unless a quota or an error prevents it, the result will be:\n" + text
+		text = "This is a dry run. Unless a quota or an error prevents it, the result will be:\n" + text + "total size: " + formatSize(int64(r.Bytes)) + "\n"
 	} else if err == nil && (len(r.Failed) == 0 || remedy == "") {
 		text += success
 	}
@@ -104,5 +111,5 @@ func rescueNotes(r *rescue.Report) (notes []string) {
 		notes = append(notes, fmt.Sprintf("the user sees the mail in %s only after: doveadm import -u USER %s '' all && doveadm deduplicate -u USER mailbox '*'",
 			box.Path, shellQuote(box.Format+":MOUNTPOINT"+box.Path)))
 	}
-	return notes
+	return append(notes, r.Notes...)
 }

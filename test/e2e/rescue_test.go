@@ -24,7 +24,7 @@ func TestRescuedMailIsVisible(t *testing.T) {
 	rescue := func(after string) {
 		t.Helper()
 		harness.Eventually(t, "the open session shows the rescued messages", func() bool { // once their old inodes are purged
-			harness.Run(t, "rescue", "--conf", s.conf, "--key-file", s.keys, "--deleted", copied)
+			harness.Run(t, "rescue", "--conf", s.conf, "--key-file", s.keys, "--deleted", "--mount", s.mail, "--dovecot-conf", u.conf, copied)
 			ok(t, "NOOP", c.Noop().Wait())
 			return len(search(t, c, &imap.SearchCriteria{})) == 10
 		})

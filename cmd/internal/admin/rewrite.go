@@ -12,6 +12,7 @@ import (
 	"pillarbox/cmd/internal/node"
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/daemon"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/rescue"
 	"pillarbox/internal/poolmove"
 	"pillarbox/objstore/fault"
@@ -101,6 +102,13 @@ func (s *Store) OpenData(ctx context.Context, access stack.Options) (*node.Store
 func (s *Store) Rescue(ctx context.Context, dirs []string, access stack.Options, opt rescue.Options) (*rescue.Report, error) {
 	if slices.ContainsFunc(dirs, func(dir string) bool { return sameDir(dir, s.sel.Data) }) {
 		return nil, fault.Usage.Errorf("%s is both a source and the destination", s.sel.Data)
+	}
+	if opt.Mount != "" {
+		mount, err := mountpoint.OfStore(opt.Mount)
+		if err != nil {
+			return nil, err
+		}
+		opt.Mount = mount.Point
 	}
 	access.DirSync, access.Log = true, rescue.Log(access.Log)
 	store, err := s.OpenData(ctx, access)

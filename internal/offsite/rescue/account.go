@@ -30,11 +30,12 @@ type account struct {
 	prepared bool               // see prepareTarget
 	messages map[string][]*node // that target and its trash have, by mailmerge.Identity
 
-	missing  []*node          // messages to deliver
-	unsaved  []*node          // files that cannot be merged
-	damaged  map[*node]bool   // those of unsaved that the target has, but cannot read
-	settled  map[version]bool // false after a failure
-	failures []failure
+	missing   []*node          // messages to deliver
+	delivered []string         // their paths in the target
+	unsaved   []*node          // files that cannot be merged
+	damaged   map[*node]bool   // those of unsaved that the target has, but cannot read
+	settled   map[version]bool // false after a failure
+	failures  []failure
 }
 
 // replica is another source's copy of an account.
@@ -111,7 +112,7 @@ func (a *account) run(ctx context.Context, before ...*account) (unlisted error) 
 			a.settle(n, a.keepHeld(ctx, n))
 		}
 	}
-	return errors.Join(unlisted, a.deliverMissing(ctx), a.saveFiles(ctx), a.rescueHeld(ctx))
+	return errors.Join(unlisted, a.mergeMissing(ctx), a.saveFiles(ctx), a.rescueHeld(ctx))
 }
 
 // relate compares the account's history with those of the new primary and of other replicas.

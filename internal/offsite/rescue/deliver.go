@@ -14,9 +14,6 @@ import (
 	"pillarbox/objstore"
 )
 
-// deliveryBatch is how many messages get their names while the mail server waits for a folder's lock.
-const deliveryBatch = 64
-
 // folderMerge delivers the missing messages of one Maildir folder.
 type folderMerge struct {
 	*account
@@ -51,7 +48,7 @@ func (a *account) deliverMissing(ctx context.Context) error {
 			}
 			continue
 		}
-		for batch := range slices.Chunk(byFolder[dir], deliveryBatch) {
+		for batch := range slices.Chunk(byFolder[dir], mailmerge.MaxAdd) {
 			if m.deliver(ctx, batch); ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
@@ -84,6 +81,9 @@ func (a *account) openFolder(ctx context.Context, src *node) (*folderMerge, erro
 	}
 	cur, err := a.from.Lookup(ctx, src.attr.Ino, "cur")
 	if err != nil {
+		return nil, err
+	}
+	if err := a.prepareNewFolder(ctx, src, dst); err != nil {
 		return nil, err
 	}
 	return m, a.makeFolder(ctx, dst, cur)
@@ -128,7 +128,8 @@ func (m *folderMerge) deliver(ctx context.Context, messages []*node) {
 		if m.settle(d.src, d.err); d.err != nil {
 			continue
 		}
-		if m.note(&m.report.Delivered, d.dst.path()); d.lostKeywords {
+		m.bytes.Add(d.src.attr.Size)
+		if m.delivered = append(m.delivered, d.dst.path()); d.lostKeywords {
 			m.note(&m.report.LostKeywords, d.dst.path())
 		}
 	}

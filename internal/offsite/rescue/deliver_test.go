@@ -66,3 +66,16 @@ func TestHeldLockIsRespected(t *testing.T) {
 	}
 	live.wantFiles(lock)
 }
+
+func TestNewFolderKeepsRightsAndSubscription(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	live.appendTo("/alice/subscriptions", "V\t2\n\nSent\n")
+	lost := live.fork()
+	lost.put("/alice/.Work.Staff/cur/1", "/alice/.Hidden/cur/2")
+	lost.appendTo("/alice/.Work.Staff/dovecot-acl", "anyone\n")
+	lost.appendTo("/alice/subscriptions", "Work\tStaff\n")
+	live.want("saved", live.rescue(lost).Saved)
+	live.wantText("/alice/.Work.Staff/dovecot-acl", "anyone\n")
+	live.wantText("/alice/subscriptions", "V\t2\n\nSent\nWork\tStaff\n")
+}

@@ -68,7 +68,7 @@ func (d *Disks) Rescue(ctx context.Context, access stack.Options, to *stack.Stac
 		}
 	}()
 	opt.Diverged = true
-	common := rescuer{findings: newFindings(), to: Store{to.FS, to.Client}, opt: opt, names: &reservations{}}
+	common := newRescuer(to, opt)
 	for _, disk := range d.all {
 		s, err := d.open(ctx, disk, access, to, common)
 		if err != nil {

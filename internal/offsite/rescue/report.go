@@ -24,6 +24,8 @@ type Report struct {
 	Lacking  []Lack    `json:"lacking,omitempty"`
 
 	LostKeywords []string `json:"lost_keywords,omitempty"` // those of Delivered that lack a keyword
+	Bytes        uint64   `json:"bytes,omitempty"`         // of the copied messages and files
+	Notes        []string `json:"notes,omitempty"`
 }
 
 // Mailbox is a mail location of Dovecot.
@@ -40,7 +42,8 @@ type Lack struct {
 
 // findings collects the Report of all sources.
 type findings struct {
-	seen atomic.Int64 // files
+	seen  atomic.Int64 // files
+	bytes atomic.Uint64
 
 	mu     sync.Mutex
 	report Report
@@ -75,11 +78,12 @@ func (f *findings) fail(subject string, err error, locked bool) {
 // finish sorts the lists, and removes the entries that several sources have added.
 func (f *findings) finish() *Report {
 	r := &f.report
-	for _, list := range []*[]string{&r.Delivered, &r.Saved, &r.Held, &r.Failed, &r.Repaired, &r.Deleted, &r.Created, &r.Separate, &r.LostKeywords} {
+	for _, list := range []*[]string{&r.Delivered, &r.Saved, &r.Held, &r.Failed, &r.Repaired, &r.Deleted, &r.Created, &r.Separate, &r.LostKeywords, &r.Notes} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}
 	slices.SortFunc(r.Imports, func(a, b Mailbox) int { return cmp.Compare(a.Path, b.Path) })
 	r.Imports, r.Locked = slices.Compact(r.Imports), len(f.locked)
+	r.Bytes = f.bytes.Load()
 	return r
 }

@@ -21,6 +21,8 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/stack"
+	"pillarbox/internal/doveadm"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
@@ -41,6 +43,9 @@ type Options struct {
 	Diverged bool
 	// Deleted makes Disks.Rescue deliver the messages that it would list in Report.Deleted.
 	Deleted bool
+	// Mount is a mount point of the destination, through which Dovecot confirms the delivered mail. It may be empty.
+	Mount       string
+	DovecotConf string
 }
 
 // Store is one of the two stores.
@@ -93,6 +98,16 @@ type rescuer struct {
 	opt         Options
 	names       *reservations
 	skipDeleted bool // the source may be merely outdated
+	sequence    *mailmerge.Sequence
+	dovecot     *doveadm.Server
+}
+
+// newRescuer returns the part that all sources share.
+func newRescuer(to *stack.Stack, opt Options) rescuer {
+	return rescuer{
+		findings: newFindings(), to: Store{to.FS, to.Client}, opt: opt, names: &reservations{},
+		sequence: &mailmerge.Sequence{DryRun: opt.DryRun}, dovecot: &doveadm.Server{Conf: opt.DovecotConf},
+	}
 }
 
 // Run compares all files. Every change of to must be durable when it returns.
@@ -100,7 +115,8 @@ func Run(ctx context.Context, from, to *stack.Stack, opt Options) (*Report, erro
 	if err := checkKeyFile(ctx, from); err != nil {
 		return nil, err
 	}
-	r := &rescuer{findings: newFindings(), from: Store{from.FS, from.Client}, to: Store{to.FS, to.Client}, opt: opt, names: &reservations{}}
+	r := newRescuer(to, opt)
+	r.from = Store{from.FS, from.Client}
 	names, err := readCatalog(ctx, r.from)
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/internal/core/filecopy"
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -45,6 +46,12 @@ func (a *account) saveFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	lacking := slices.DeleteFunc(slices.Clone(files), func(n *node) bool { return a.hasCopy(ctx, n, a.moved(n, dir)) })
+	return a.runPlan(ctx, lacking, mailmerge.Plan{Apply: func(ctx context.Context) error { return a.saveInto(ctx, dir, files, set, changed) }})
+}
+
+// saveInto copies some files of a set, and records its dboxes.
+func (a *account) saveInto(ctx context.Context, dir *node, files []*node, set saveSet, changed dboxes) error {
 	complete := true
 	for _, n := range files {
 		if ctx.Err() != nil {
@@ -77,6 +84,7 @@ func (a *account) save(ctx context.Context, src, dst *node) error {
 		return err
 	}
 	if a.opt.DryRun {
+		a.bytes.Add(src.attr.Size)
 		a.note(&a.report.Saved, dst.path())
 		return nil
 	}
@@ -88,6 +96,7 @@ func (a *account) save(ctx context.Context, src, dst *node) error {
 	if err := a.copy(ctx, src, dst); err != nil {
 		return err
 	}
+	a.bytes.Add(src.attr.Size)
 	a.note(&a.report.Saved, dst.path())
 	return nil
 }

@@ -1,0 +1,59 @@
+package rescue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+
+	"pillarbox/internal/core/filecopy"
+	"pillarbox/internal/mailmerge"
+	"pillarbox/objstore"
+)
+
+// prepareNewFolder gives a folder that the target lacks its rights and its subscription.
+func (a *account) prepareNewFolder(ctx context.Context, src, dst *node) error {
+	if _, err := a.resolve(ctx, dst.child("cur", src.attr), false); !objstore.Gone(err) {
+		return err
+	}
+	for _, name := range mailmerge.RightsFiles {
+		attr, err := a.from.Lookup(ctx, src.attr.Ino, name)
+		if objstore.Gone(err) {
+			continue
+		} else if err == nil {
+			err = a.copy(ctx, src.child(name, attr), dst.child(name, attr))
+		}
+		if err != nil {
+			return fmt.Errorf("copy the folder's %s: %w", name, err)
+		}
+	}
+	err := a.subscribe(ctx, src)
+	if errors.Is(err, filecopy.ErrDamaged) || errors.Is(err, objstore.Corrupt) {
+		a.note(&a.report.Notes, fmt.Sprintf("the user may have to subscribe to %s: %v", dst.path(), err))
+		return nil
+	}
+	return err
+}
+
+func (a *account) subscribe(ctx context.Context, folder *node) error {
+	separator := "/"
+	if path.Base(folder.path())[0] == '.' {
+		separator = "."
+	}
+	for top := folder.parent; top != a.top.parent; top = top.parent {
+		file, err := a.from.Lookup(ctx, top.attr.Ino, mailmerge.SubscriptionsFile)
+		if objstore.Gone(err) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		name := mailmerge.NameOf(top.path(), folder.path())
+		text, err := readText(ctx, a.from.FS, file, mailmerge.MaxSubscriptionsSize)
+		if err != nil || !mailmerge.ParseSubscriptions(text, separator).Has(name) {
+			return err
+		}
+		live := path.Join(a.moved(top, a.target).path(), mailmerge.SubscriptionsFile)
+		return mailmerge.Subscriptions{name}.AddTo(ctx, destination{a.to.FS}, live, separator)
+	}
+	return nil
+}
