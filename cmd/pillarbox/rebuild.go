@@ -46,8 +46,9 @@ func rebuildCommand() *cli.Command {
 			&cli.BoolFlag{Name: "allow-stale", Usage: "use the shipped state even if the pool has signs of a newer one; may lose acknowledged mail"},
 			&cli.StringFlag{Name: "account", Usage: "restore only the account at `PATH` below the mount point, as plain files (instead of --data); when merging, the account's earlier path"},
 			&cli.StringFlag{Name: "to", Usage: "with PATH: put the messages into the folder `NAME`, such as Restored; otherwise a new or empty directory for --account"},
+			keepFoldersFlag(),
 			&cli.BoolFlag{Name: "all-files", Usage: "with PATH: also restore missing files that are not mail, such as Sieve scripts"},
-			&cli.StringFlag{Name: "dovecot-conf", Usage: "with PATH: configuration `FILE` for doveadm, which merges sdbox and mdbox"},
+			&cli.StringFlag{Name: "dovecot-conf", Usage: "with PATH: configuration `FILE` for doveadm, which merges sdbox and mdbox, and confirms that the user can read the mail"},
 			&cli.StringSliceFlag{Name: "pool", Usage: "with shipped data: another external pool that holds bodies, as `NAME=FILE`"},
 			formatFlag(),
 		},
@@ -56,6 +57,8 @@ func rebuildCommand() *cli.Command {
 			switch account, data, dry := c.String("account") != "", c.String("data") != "", c.Bool("dry-run"); {
 			case c.IsSet("all-files") || c.IsSet("dovecot-conf"):
 				return usageError("--all-files and --dovecot-conf need PATH")
+			case c.IsSet("keep-folders"):
+				return usageError("--keep-folders needs PATH")
 			case c.Bool("copy") && !data:
 				return usageError("--copy needs --data")
 			case account != (c.String("to") != ""):

@@ -30,8 +30,8 @@ func restoreMail(c *cli.Context, args []string) error {
 	}
 	var folder trash.Folder
 	opt, err := restoreOptions(c)
-	if err == nil && c.IsSet("to") {
-		folder, err = trash.ParseFolder(c.String("to"))
+	if err == nil {
+		folder, err = targetFolder(c)
 	}
 	if err != nil {
 		return err
@@ -111,6 +111,9 @@ func mergedText(m *restore.Merged, dryRun bool, began time.Time) string {
 	}
 	for _, note := range m.Notes {
 		fmt.Fprintln(&text, "note:", note)
+	}
+	if dryRun && m.Bytes > 0 {
+		fmt.Fprintln(&text, "total size:", formatSize(int64(m.Bytes)))
 	}
 	fmt.Fprintf(&text, "%s %s; already present: %d\n", verb, mergedAmount(m), m.Present)
 	return text.String()

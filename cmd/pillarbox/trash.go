@@ -41,6 +41,8 @@ func trashCommand() *cli.Command {
 					"Existing files are never replaced, so the command can be repeated. A mail account that exists gets only mail and folders back; other files are listed.",
 				Flags: flags(dryRun(),
 					&cli.StringFlag{Name: "to", Usage: "restore only messages, into this `FOLDER` of their account or the folder at an absolute path"},
+					keepFoldersFlag(),
+					&cli.StringFlag{Name: "dovecot-conf", Usage: "configuration `FILE` for doveadm, which confirms that the user can read the mail"},
 					&cli.BoolFlag{Name: "all-files", Usage: "also restore files that are not mail, such as Sieve scripts, into an account that exists"},
 					&cli.BoolFlag{Name: "keep-deleted-flag", Usage: `keep the \Deleted flag that IMAP clients set before an expunge`}),
 				Action: withTrash(restoreTrash),
@@ -108,13 +110,11 @@ func listTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 func restoreTrash(c *cli.Context, m *trash.Mount, p trash.Period) (err error) {
 	bar := newBar("restoring")
 	opt := trash.RestoreOptions{
-		Period: p, KeepDeleted: c.Bool("keep-deleted-flag"), AllFiles: c.Bool("all-files"), DryRun: c.Bool("dry-run"),
+		Period: p, KeepDeleted: c.Bool("keep-deleted-flag"), AllFiles: c.Bool("all-files"), DryRun: c.Bool("dry-run"), DovecotConf: c.String("dovecot-conf"),
 		Progress: func(done, total int64) { bar.show("restoring", done, total) },
 	}
-	if c.IsSet("to") {
-		if opt.To, err = trash.ParseFolder(c.String("to")); err != nil {
-			return err
-		}
+	if opt.To, err = targetFolder(c); err != nil {
+		return err
 	}
 	r, err := m.Restore(c.Context, opt)
 	bar.close()
@@ -127,7 +127,22 @@ func restoreTrash(c *cli.Context, m *trash.Mount, p trash.Period) (err error) {
 	if err := show(c, r, func(w io.Writer) error { return writeRestored(w, r, opt.DryRun) }); err != nil || len(r.Failed) == 0 {
 		return err
 	}
-	return failure(exitFailure, "some files could not be restored and are still in the trash (failed: %d)", len(r.Failed))
+	return failure(exitFailure, "some files could not be restored; those that were not copied are still in the trash (failed: %d)", len(r.Failed))
+}
+
+func keepFoldersFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "keep-folders", Usage: "recreate the messages' own folders below the folder of --to"}
+}
+
+// targetFolder reads --to and --keep-folders.
+func targetFolder(c *cli.Context) (folder trash.Folder, err error) {
+	if c.IsSet("to") {
+		folder, err = trash.ParseFolder(c.String("to"))
+	}
+	if err == nil && c.Bool("keep-folders") {
+		return folder.WithTree()
+	}
+	return folder, err
 }
 
 const maxSkippedLines = 10

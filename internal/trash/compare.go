@@ -15,12 +15,13 @@ import (
 	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
 )
 
 // Comparison describes the Maildir messages that a snapshot has at or below a path.
 type Comparison struct {
-	Path    string         // as the snapshot spells it
+	Path    string         // as the directories spell it
 	Present int            // in the same folder of the live account
 	Resized []string       // the live paths of those of Present that have another size
 	Moved   map[string]int // by their live folder
@@ -29,6 +30,7 @@ type Comparison struct {
 	tree      *snapshotTree
 	missing   []*file
 	inboxOnly bool
+	inTrash   bool // the IMAP folder Trash has some of the missing messages
 }
 
 // Missing counts the messages that the live account lacks.
@@ -43,12 +45,20 @@ func (c *Comparison) Messages() int {
 	return n
 }
 
+// Whole returns the size of the whole account, and the paths of its files that hold mail.
+func (c *Comparison) Whole() (size quota.Amount, mail []string) {
+	for _, amount := range c.tree.amounts {
+		size.Add(amount)
+	}
+	return size, c.tree.mail
+}
+
 // ErrNotInSnapshot means that a snapshot lacks the path under any spelling.
 var ErrNotInSnapshot = fmt.Errorf("it did not exist at that time: %w", objstore.NotFound)
 
 // Compare finds the messages of a snapshot that the live account lacks. It reads no bodies.
 func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
-	t, err := readSnapshot(ctx, s)
+	t, err := m.readSnapshot(ctx, s)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +88,14 @@ func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
 			}
 			continue
 		}
-		switch folder := live.take(f); folder {
+		folder := live.take(f, func(folder string) bool { return !isTrashFolder(s.Path, folder) })
+		if folder == "" {
+			folder = live.take(f, func(string) bool { return true })
+			if folder != "" && !isTrashFolder(s.Path, f.dir.parent.path) { // the user has deleted it
+				folder, c.inTrash = "", true
+			}
+		}
+		switch folder {
 		case "":
 			c.missing = append(c.missing, f)
 		case f.dir.parent.path:
@@ -95,9 +112,10 @@ func (c *Comparison) locate(path string) bool {
 	if c.Path = c.tree.top.path; mountpoint.Within(c.Path, path) {
 		return true
 	}
-	has := func(dir, name string) bool { return c.tree.paths[filepath.Join(dir, name)] }
+	has := func(dir, name string) bool { return c.tree.paths[c.tree.presentPath(filepath.Join(dir, name))] }
 	for _, c.Path = range spellingsIn(path, has) {
-		if has(c.Path, ".") {
+		if has(c.Path, ".") || slices.ContainsFunc(c.tree.dirs, func(d *directory) bool { return d.inLostSubfolder(c.Path) }) {
+			c.Path = c.tree.presentPath(c.Path)
 			return true
 		}
 	}
@@ -109,7 +127,7 @@ func (c *Comparison) selects(f *file) bool {
 	if c.inboxOnly {
 		return f.isMessage() && f.dir.parent.path == c.Path
 	}
-	return mountpoint.Within(f.path(), c.Path)
+	return f.within(c.Path)
 }
 
 // compareSize compares a message with the live file that has its name, if that is still there.
@@ -191,11 +209,12 @@ func (l *liveMessages) add(path string) error {
 
 // take returns the live folder of a message that has moved, or "". Each live copy stands for one
 // message, so a message that was in two folders returns to the one that lost it.
-func (l *liveMessages) take(f *file) (folder string) {
+func (l *liveMessages) take(f *file, counts func(folder string) bool) (folder string) {
 	place := placeOf(f.path())
 	for _, key := range fingerprints(place.name, f.Attr) {
 		for _, other := range l.others[key] {
-			if folder, other.folder = other.folder, ""; folder != "" {
+			if folder = other.folder; folder != "" && counts(folder) {
+				other.folder = ""
 				return folder
 			}
 		}

@@ -3,7 +3,6 @@ package trash
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -50,21 +49,31 @@ func (m *Mount) copyData(ctx context.Context, out *os.File, f *file) error {
 
 // createFile writes a file without a name, and then links it.
 func (m *Mount) createFile(ctx context.Context, dir *os.File, name string, like objstore.Attr, fill func(*os.File) error) error {
-	out, err := newfile.Create(dir, name)
+	out, err := m.stageFile(ctx, dir, name, like, fill)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = out.Close() }() // Sync has reported the write errors
-	if err := fill(out.File); err != nil {
-		return err
-	}
-	if err := errors.Join(out.Sync(), m.copyMetadata(ctx, out.File, like)); err != nil {
-		return err
-	}
-	if err := unix.UtimesNano(out.ProcPath(), timesOf(like)); err != nil {
-		return fmt.Errorf("set the times: %w", err)
-	}
 	return out.Link()
+}
+
+// stageFile writes a durable file without a name. The caller links and closes it.
+func (m *Mount) stageFile(ctx context.Context, dir *os.File, name string, like objstore.Attr, fill func(*os.File) error) (*newfile.File, error) {
+	out, err := newfile.Create(dir, name)
+	if err != nil {
+		return nil, err
+	}
+	if err = fill(out.File); err == nil {
+		err = errors.Join(out.Sync(), m.copyMetadata(ctx, out.File, like))
+	}
+	if err == nil {
+		err = os.NewSyscallError("set the times", unix.UtimesNano(out.ProcPath(), timesOf(like)))
+	}
+	if err != nil {
+		_ = out.Close() // it would repeat the error
+		return nil, err
+	}
+	return out, nil
 }
 
 func timesOf(a objstore.Attr) []unix.Timespec {

@@ -36,7 +36,7 @@ func (m *Mount) List(ctx context.Context, p Period, headers bool) ([]Item, error
 	items := []Item{}
 	err := m.eachSelectedTree(ctx, func(t *tree) error {
 		for _, f := range t.files {
-			if f.isControl() || !m.selects(p, f.path(), f.Deleted) {
+			if f.isControl() || !p.includes(f.Deleted) || !f.within(m.Path) {
 				continue
 			}
 			it := f.item()

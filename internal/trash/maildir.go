@@ -26,6 +26,7 @@ type Folder struct {
 	path string // of a folder's directory
 	name string // of a Maildir++ folder's directory in each message's own Maildir; "." for INBOX
 	imap string // the name as it was given
+	tree bool   // each message goes to a subfolder with the name of its own folder
 }
 
 // ParseFolder takes a folder's name as an IMAP client shows it, or an absolute path.
@@ -43,6 +44,26 @@ func ParseFolder(s string) (Folder, error) {
 		return Folder{}, fault.Usage.Errorf("folder %q: must be a name such as Restored or Archive/2026, or an absolute path", s)
 	}
 	return Folder{name: name, imap: s}, nil
+}
+
+// WithTree returns a folder below which the messages keep their own folders.
+func (f Folder) WithTree() (Folder, error) {
+	isTop := f.path != "" && (isMaildirName(f.path) || exists(f.path, uidValidityFile))
+	if !f.IsSet() || f.name == "." || isTop {
+		return f, fault.Usage.Errorf("--keep-folders needs --to with a folder other than the inbox")
+	}
+	f.tree = true
+	return f, nil
+}
+
+// account returns the account that receives the messages of another.
+func (f Folder) account(source string) string {
+	for dir := f.path; len(dir) > 1; dir = filepath.Dir(dir) {
+		if ino, _, err := lstat(dir); err == nil && ino.IsVolumeRoot() {
+			return dir
+		}
+	}
+	return source
 }
 
 // Name returns the folder's IMAP name, or "" for a path.
@@ -81,6 +102,16 @@ type folder struct {
 	messages map[string]string // paths by mailmerge.Identity; "" for a message that this restore adds
 	sources  map[keywordSource]maildir.Keywords
 	err      error
+
+	top      *directory // of the namespace that the messages come from
+	public   bool       // it is in a namespace without an inbox
+	wasEmpty bool
+	adds     bool // the plan has a message for it
+
+	// With RestoreOptions.To, the restore creates these levels in parent.
+	parent  string
+	levels  []string
+	created bool
 }
 
 const (
@@ -90,8 +121,7 @@ const (
 
 var errEmptied = errors.New("an empty file has replaced the message; restore it into another folder with --to")
 
-// planMessage is plan for a message. Its flags may differ from those of a message that
-// exists, and its keyword letters are valid only in its old folder.
+// planMessage chooses the folder and the name of a message. Its flags may differ from those of a message that exists.
 func (r *restore) planMessage(ctx context.Context, j *job) error {
 	// The leader takes the unlink of a slow move for a deletion.
 	if j.Attr.Nlink > 0 && !j.file.dir.removed() && !r.To.IsSet() && r.Path != j.path() {
@@ -99,19 +129,11 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 		return unix.EEXIST
 	}
 	source := j.file.dir.parent
-	path, err := r.prepareFolder(ctx, j.file.dir)
+	to, err := r.folderFor(source)
 	if err != nil {
 		return err
 	}
-	j.dir = filepath.Join(path, filepath.Base(j.dir))
-	to := r.folders[path]
-	if to == nil {
-		to = &folder{
-			Folder: mailmerge.NewFolder(destination{r.Mount}, path, r.DryRun),
-			path:   path, messages: map[string]string{}, sources: map[keywordSource]maildir.Keywords{},
-		}
-		r.folders[path], to.err = to, r.readFolder(to)
-	}
+	j.to, j.dir = to, filepath.Join(to.path, filepath.Base(j.dir))
 	base, flags, hasFlags := strings.Cut(j.name, maildir.FlagsMark)
 	if to.err != nil {
 		return to.err
@@ -123,8 +145,8 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 		}
 		return unix.EEXIST
 	}
-	to.messages[mailmerge.Identity(base)] = ""
-	if source.path == path && !j.file.dir.removed() {
+	to.messages[mailmerge.Identity(base)], to.adds = "", true
+	if source.path == to.path && !j.file.dir.removed() {
 		if base, err = to.ReturningName(ctx, filepath.Base(j.dir), base, j.Attr); err != nil {
 			return err
 		}
@@ -132,52 +154,87 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 	if !r.KeepDeleted {
 		flags = strings.ReplaceAll(flags, "T", "")
 	}
-	if mailmerge.HasKeywords(flags) && !r.DryRun && (source.removed() || source.path != path || len(source.keywords) > 0) {
-		if flags, err = r.translateKeywords(ctx, flags, keywordSourceOf(j.file), to); err != nil {
-			return err
-		}
-	}
 	if j.name = base; hasFlags {
 		j.name += maildir.FlagsMark + flags
 	}
 	return nil
 }
 
-// prepareFolder creates the folder for the messages of a cur or new directory, and returns its path.
-func (r *restore) prepareFolder(ctx context.Context, dir *directory) (path string, err error) {
-	top := dir.parent
-	if !r.To.IsSet() {
-		return top.path, r.ensure(ctx, dir)
+// renameKeywords translates a message's keyword letters, which are valid only in its old folder.
+func (r *restore) renameKeywords(ctx context.Context, j *job) error {
+	source := j.file.dir.parent
+	base, flags, _ := strings.Cut(j.name, maildir.FlagsMark)
+	sameLetters := !source.removed() && source.path == j.to.path && len(source.keywords) == 0
+	if sameLetters || r.DryRun || !mailmerge.HasKeywords(flags) {
+		return nil
 	}
-	parent, levels := filepath.Dir(r.To.path), []string{filepath.Base(r.To.path)}
+	flags, err := r.translateKeywords(ctx, flags, keywordSourceOf(j.file), j.to)
+	if err == nil {
+		j.name = base + maildir.FlagsMark + flags
+	}
+	return err
+}
+
+// folderFor returns the live folder for the messages of another. It need not exist.
+func (r *restore) folderFor(source *directory) (*folder, error) {
+	if to := r.folders[source.path]; to != nil && !r.To.IsSet() {
+		return to, nil
+	}
+	to := &folder{parent: source.path, messages: map[string]string{}, sources: map[keywordSource]maildir.Keywords{}}
+	switch to.top, to.public = r.namespaceOf(source); {
+	case r.To.path != "":
+		to.parent, to.levels = filepath.Dir(r.To.path), []string{filepath.Base(r.To.path)}
+		to.public = to.public && mountpoint.Within(r.To.path, to.top.path)
+	case !r.To.IsSet():
+	case r.To.name == "." && to.public:
+		return nil, errors.New("its namespace has no INBOX; give --to another name, or the absolute path of a folder")
+	case r.To.name == ".":
+		to.parent = to.top.path
+	case r.nestsFolders(to.top):
+		to.parent, to.levels = to.top.path, r.To.levels()
+	default:
+		to.parent, to.levels = to.top.path, []string{r.To.name}
+	}
+	if r.To.tree {
+		if to.levels = append(to.levels, mailmerge.NameOf(to.top.path, source.path)...); to.levels[0][0] == '.' {
+			to.levels = []string{strings.Join(to.levels, ".")}
+		}
+	}
+	if to.path = filepath.Join(to.parent, filepath.Join(to.levels...)); r.folders[to.path] == nil {
+		to.Folder, to.err = mailmerge.NewFolder(destination{r.Mount}, to.path, r.DryRun), r.readFolder(to)
+		r.folders[to.path], to.wasEmpty = to, len(to.messages) == 0
+	}
+	return r.folders[to.path], nil
+}
+
+// createFolder creates a folder of RestoreOptions.To.
+func (r *restore) createFolder(ctx context.Context, to *folder) (err error) {
 	if r.To.path == "" {
-		top = r.inboxOf(top)
-		if public := r.publicTopOf(top); public != nil {
-			if top = public; r.To.name == "." {
-				return "", errors.New("its namespace has no INBOX; give --to another name, or the absolute path of a folder")
-			}
-		}
-		parent, levels, err = top.path, []string{r.To.name}, r.ensure(ctx, top)
-		if r.To.name != "." && r.nestsFolders(top) {
-			levels = r.To.levels()
-		}
+		err = r.ensure(ctx, to.top)
 	}
-	if path = filepath.Join(parent, filepath.Join(levels...)); err != nil || r.DryRun || r.folders[path] != nil {
-		return path, err
+	if err != nil || r.DryRun || to.created {
+		return err
 	}
-	if path == parent {
-		levels = nil
-	}
-	err = r.makeLike(ctx, parent, levels...)
+	err = r.makeLike(ctx, to.parent, to.levels...)
 	for _, part := range maildirParts {
 		if err == nil {
-			err = r.makeLike(ctx, path, part)
+			err = r.makeLike(ctx, to.path, part)
 		}
 	}
-	if err == nil && strings.HasPrefix(filepath.Base(path), ".") {
-		err = r.markFolder(ctx, path)
+	if err == nil && strings.HasPrefix(filepath.Base(to.path), ".") {
+		err = r.markFolder(ctx, to.path)
 	}
-	return path, err
+	to.created = err == nil
+	return err
+}
+
+// namespaceOf returns the top of a folder's namespace. A public one has no inbox.
+func (r *restore) namespaceOf(folder *directory) (top *directory, public bool) {
+	top = r.inboxOf(folder)
+	if above := r.publicTopOf(top); above != nil {
+		return above, true
+	}
+	return top, false
 }
 
 // inboxOf returns the top of the Maildir that holds a folder.
@@ -193,7 +250,7 @@ func (r *restore) inboxOf(folder *directory) *directory {
 // publicTopOf returns the top of a namespace without an inbox, or nil. No folder lies above the given one.
 func (r *restore) publicTopOf(folder *directory) *directory {
 	name := filepath.Base(folder.path)
-	if folder == r.account || strings.EqualFold(strings.TrimPrefix(name, "."), "Maildir") || exists(folder.path, uidValidityFile) {
+	if folder == r.account || isMaildirName(name) || exists(folder.path, uidValidityFile) {
 		return nil
 	}
 	if name[0] == '.' && folder.parent != r.account { // in a home, it may be a hidden Maildir

@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,26 +28,61 @@ func (m *Mount) RecordMerge(ctx context.Context, files int, outcome error) {
 
 // CheckEncryption fails if the snapshot is encrypted and the account of a live directory is not.
 func (m *Mount) CheckEncryption(ctx context.Context, s *Snapshot, dir string) error {
-	return m.newRestore(RestoreOptions{}, s).checkEncryption(ctx, s.Top.Volume(), dir)
+	return m.newRestore(nil, RestoreOptions{}, s).checkEncryption(ctx, s.Top.Volume(), dir)
 }
 
 // Merge restores the missing files of a comparison as Restore does, and leaves the trash alone.
-// The account must exist. A dry run also reads the sender and subject of each message.
-func (m *Mount) Merge(ctx context.Context, c *Comparison, opt RestoreOptions) (Restored, error) {
-	r := m.newRestore(opt, c.tree.from)
-	r.Path = c.Path
-	if err := opt.To.check(m); err != nil {
-		return r.result, err
+// The caller merges the dboxes between Run and Finish.
+type Merge struct {
+	plan *plan
+	home homeSettings
+}
+
+// PlanMerge changes nothing. The account must exist.
+func (s *Sequence) PlanMerge(ctx context.Context, c *Comparison, opt RestoreOptions) (*Merge, error) {
+	r := s.mount.newRestore(s, opt, c.tree.from)
+	r.Path, r.DryRun = c.Path, s.steps.DryRun
+	if err := opt.To.check(s.mount); err != nil {
+		return nil, err
 	}
+	var dirs []*directory
 	t := c.tree.tree
-	if t.files, t.dirs = c.missing, nil; !opt.To.IsSet() && !c.inboxOnly {
-		t.files, t.dirs = append(r.missingOthers(c), c.missing...), c.missingDirs()
+	if t.files = c.missing; !opt.To.IsSet() && !c.inboxOnly {
+		t.files, dirs = append(r.missingOthers(c), c.missing...), c.missingDirs()
 	}
 	if err := r.snapshot.Fetch(ctx, bodiesOf(&t)); err != nil {
-		return r.result, err
+		return nil, err
 	}
-	err := r.tree(ctx, &t)
-	return r.result, err
+	p, err := r.newPlan(ctx, &t, t.files, dirs)
+	if err != nil {
+		return nil, err
+	}
+	if c.inTrash {
+		s.Note(NoteCopyInTrash)
+	}
+	for _, old := range slices.Sorted(maps.Keys(c.tree.renamed)) {
+		if now := c.tree.renamed[old]; mountpoint.Within(now, c.Path) && exists(now, "cur") {
+			s.Note(fmt.Sprintf("the folder %q is now %q", old, now))
+		}
+	}
+	home, err := p.planHome(ctx)
+	return &Merge{p, home}, err
+}
+
+// Run takes the result of CheckOwner. A dry run also reads the sender and subject of each message.
+func (m *Merge) Run(ctx context.Context, doubt error) (Restored, error) {
+	err := m.plan.run(ctx, doubt)
+	return m.plan.result, err
+}
+
+// Finish restores the settings that the account has lost.
+func (m *Merge) Finish(ctx context.Context) error {
+	if p := m.plan; !p.DryRun && !p.To.IsSet() {
+		if err := p.restoreDboxSubscriptions(ctx); err != nil {
+			return fmt.Errorf("restore the subscriptions: %w", err)
+		}
+	}
+	return m.plan.restoreHome(ctx, m.home)
 }
 
 // missingOthers returns the missing files that are not messages. It reports a changed file as
@@ -88,6 +124,9 @@ func (r *restore) missingOthers(c *Comparison) (missing []*file) {
 // parts of existing folders, and the places of keywords with Dovecot's CONTROL option.
 func (c *Comparison) missingDirs() []*directory {
 	return slices.DeleteFunc(slices.Clone(c.tree.dirs), func(d *directory) bool {
+		if !d.within(c.Path) {
+			return true
+		}
 		if d.isMaildir() {
 			return c.tree.filled[d]
 		}
@@ -98,11 +137,11 @@ func (c *Comparison) missingDirs() []*directory {
 
 // bodiesOf returns the files that a restore of a tree may read.
 func bodiesOf(t *tree) (files []objstore.Ino) {
-	for _, f := range t.files {
+	for _, f := range slices.Concat(t.files, t.subscriptions) {
 		files = append(files, f.Ino)
 	}
 	for _, d := range t.known {
-		for _, f := range d.keywords {
+		for _, f := range slices.Concat(d.keywords, d.rights) {
 			files = append(files, f.Ino)
 		}
 	}
@@ -117,7 +156,7 @@ func (m *Mount) CheckOwner(s *Snapshot) error {
 	}
 	ino, _, err := lstat(s.Path)
 	if err == nil && ino != s.Top {
-		return fmt.Errorf("the account was created again and may belong to another person; to merge it, restore %q by itself", s.Path)
+		return m.checkReusedName(s.Path)
 	} else if !isMissing(err) {
 		return err
 	}

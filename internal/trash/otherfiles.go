@@ -22,7 +22,7 @@ const courierKeywords = "courierimapkeywords"
 var attachmentName = regexp.MustCompile(`^[0-9a-f]{16,}-[0-9a-f]{32}`)
 
 // folderFiles describe folders, and affect neither delivery nor access.
-var folderFiles = []string{"maildirfolder", "subscriptions", ".subscriptions", "courierimapsubscribed"}
+var folderFiles = []string{"maildirfolder", "subscriptions", ".subscriptions", "courierimapsubscribed", "dovecot-attributes"}
 
 // withoutOthers leaves out the files of a live account that are not mail. A Sieve script can
 // redirect mail, and an old journal can damage a database. It also returns the directories

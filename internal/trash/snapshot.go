@@ -19,6 +19,8 @@ type Snapshot struct {
 	FS   *cachefs.FS
 	Top  objstore.Ino
 	Path string // of the live account, which may be missing
+	// Moved means that the account had another path, so a live account that is not the same keeps its own settings.
+	Moved bool
 	// Fetch makes the large bodies of some files readable.
 	Fetch func(context.Context, []objstore.Ino) error
 

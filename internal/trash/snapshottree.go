@@ -10,6 +10,7 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
 )
 
@@ -23,6 +24,11 @@ type snapshotTree struct {
 	filled   map[*directory]bool // the folders that have messages
 	dboxes   []Dbox
 	maildirs int
+	amounts  map[objstore.Ino]quota.Amount // of all files
+	mail     []string                      // the paths of all files that hold mail
+
+	live    map[objstore.Ino]*directory // the directories that the account has now
+	renamed map[string]string           // the present paths of folders
 
 	oldOwner, newOwner objstore.Attr
 }
@@ -37,7 +43,7 @@ type Dbox struct {
 	Partial bool
 }
 
-func readSnapshot(ctx context.Context, s *Snapshot) (*snapshotTree, error) {
+func (m *Mount) readSnapshot(ctx context.Context, s *Snapshot) (*snapshotTree, error) {
 	top, err := s.FS.GetAttr(ctx, s.Top)
 	if err != nil {
 		return nil, fmt.Errorf("read the earlier state: %w", err)
@@ -48,6 +54,11 @@ func readSnapshot(ctx context.Context, s *Snapshot) (*snapshotTree, error) {
 	}
 	t.volume, t.top = s.Top.Volume(), &directory{path: s.Path, parent: &directory{path: filepath.Dir(s.Path)}}
 	t.known, t.filled = map[objstore.Ino]*directory{}, map[*directory]bool{}
+	t.live, t.renamed, t.amounts = map[objstore.Ino]*directory{}, map[string]string{}, map[objstore.Ino]quota.Amount{}
+	if err := m.findLive(ctx, &directory{path: s.Path}, t.volume, t.live); err != nil {
+		return nil, err
+	}
+	t.top.replaced = len(t.live) > 0 && t.live[s.Top] == nil && !s.Moved
 	return t, t.readDir(ctx, t.top, s.Top, nil)
 }
 
@@ -100,7 +111,8 @@ func (t *snapshotTree) readDir(ctx context.Context, d *directory, ino objstore.I
 		}()
 	}
 	for _, f := range entries {
-		switch t.paths[f.path()] = true; {
+		t.record(f)
+		switch rights := !f.Attr.IsDir() && d.addRights(f); {
 		case box != nil && f.Attr.IsDir():
 			err = t.readDir(ctx, &directory{path: f.path()}, f.Ino, box)
 		case box != nil:
@@ -112,7 +124,9 @@ func (t *snapshotTree) readDir(ctx context.Context, d *directory, ino objstore.I
 				err = t.readDir(ctx, sub, f.Ino, nil)
 			}
 		case f.Name == maildir.KeywordsFile:
-			d.keywords, d.control = []*file{f}, []*file{f}
+			d.keywords, d.control = []*file{f}, append(d.control, f)
+		case rights && d.removed():
+			d.control = append(d.control, f)
 		case f.isMessage():
 			t.files, t.filled[d.parent] = append(t.files, f), true
 		case !f.isControl():
@@ -123,6 +137,18 @@ func (t *snapshotTree) readDir(ctx context.Context, d *directory, ino objstore.I
 		}
 	}
 	return nil
+}
+
+// record notes an entry of any kind and mail format.
+func (t *snapshotTree) record(f *file) {
+	t.paths[f.path()] = true
+	t.addSubscriptions(f)
+	if !maildir.IsSearchIndex(f.Name) {
+		t.amounts[f.Ino] = mailmerge.AmountOf(f.Attr)
+	}
+	if f.holdsMail() {
+		t.mail = append(t.mail, f.path())
+	}
 }
 
 func (t *snapshotTree) hasDboxInbox(ctx context.Context, dir objstore.Ino) bool {
@@ -137,9 +163,10 @@ func (t *snapshotTree) hasDboxInbox(ctx context.Context, dir objstore.Ino) bool 
 }
 
 func (t *snapshotTree) addDir(f *file) (*directory, error) {
-	d := &directory{path: f.path(), parent: f.dir}
+	d := &directory{path: t.livePath(f), parent: f.dir}
 	f.dir.children = append(f.dir.children, d)
-	_, _, err := lstat(d.path)
+	ino, _, err := lstat(d.path)
+	t.paths[d.path], d.replaced = true, err == nil && ino != f.Ino
 	if isMissing(err) || isUnfinished(d.path, f.Attr) {
 		d.attr, t.dirs, err = f.Attr, append(t.dirs, d), nil
 	}

@@ -6,6 +6,7 @@ import (
 	"pillarbox/internal/audit"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 )
 
 // Source is the process that serves a mount. It reaches the files in the trash, which have
@@ -24,6 +25,9 @@ type Source interface {
 	WasRestored(ctx context.Context, id objstore.TrashID) (bool, error)
 	// SetKey replaces the wrapped key of a removed account.
 	SetKey(ctx context.Context, vol objstore.VolumeID, key []byte) error
+	// Quotas describes a domain or an account, which may be removed.
+	Quotas(ctx context.Context, dir objstore.Ino) (Quotas, error)
+	SetQuota(ctx context.Context, dir quota.Dir, limit quota.Amount) error
 	// Record adds a change and its outcome to the audit log.
 	Record(ctx context.Context, outcome error, c audit.Command, args ...string)
 }
@@ -44,4 +48,11 @@ type Inode struct {
 	Attr objstore.Attr
 	Key  []byte // the wrapped key, if it is the top of an encrypted volume
 	Held bool   // it is the top of an account with a hold
+}
+
+// Quotas are the limits of a directory.
+type Quotas struct {
+	quota.Status              // those that apply to it
+	Own          quota.Amount // the one that is set on it
+	Used         quota.Amount // by an account, also without a quota
 }

@@ -21,6 +21,8 @@ type directory struct {
 	parent *directory // nil for the mount point, and may be nil for a live directory
 
 	keywords []*file // its deleted maildir.KeywordsFile, newest first
+	rights   []*file // its mailmerge.RightsFiles
+	replaced bool    // another directory has its path now; the trash sets this only for an account
 
 	// The rest describes a removed directory.
 	attr      objstore.Attr
@@ -75,7 +77,7 @@ func (f *file) isMessage() bool {
 // isControl reports whether a mail server derives the file from a folder's contents.
 // Such a file is valid only in the directory that it was made for.
 func (f *file) isControl() bool {
-	return f.isIndex() || slices.ContainsFunc([]string{maildir.UIDListFile, maildir.KeywordsFile, uidValidityFile, mailmerge.CourierUIDs},
+	return f.isIndex() || slices.ContainsFunc([]string{maildir.UIDListFile, maildir.KeywordsFile, uidValidityFile, mailmerge.CourierUIDs, mailmerge.RightsList},
 		func(prefix string) bool { return strings.HasPrefix(f.Name, prefix) })
 }
 
@@ -89,6 +91,8 @@ type tree struct {
 	top    *directory
 	files  []*file      // newest first; without the control files of removed directories
 	dirs   []*directory // the removed ones, newest first
+
+	subscriptions []*file // newest first
 
 	known   map[objstore.Ino]*directory
 	removed map[objstore.Ino][]objstore.TrashEntry
@@ -120,12 +124,19 @@ func (t *tree) add(f *file) {
 	if f.Name == maildir.KeywordsFile {
 		f.dir.keywords = append(f.dir.keywords, f)
 	}
-	if f.isControl() && f.dir.removed() {
+	t.addSubscriptions(f)
+	if rights := f.dir.addRights(f); (rights || f.isControl()) && f.dir.removed() {
 		f.dir.control = append(f.dir.control, f)
 		return
 	}
 	f.dir.users++
 	t.files = append(t.files, f)
+}
+
+func (t *tree) addSubscriptions(f *file) {
+	if f.Name == mailmerge.SubscriptionsFile && f.Attr.Mode&objstore.ModeType == objstore.ModeRegular {
+		t.subscriptions = append(t.subscriptions, f)
+	}
 }
 
 // resolve returns a directory, or nil if it lies outside the known part of the root volume.

@@ -23,8 +23,7 @@ type Period struct{ Since, Until time.Time }
 
 // selects reports whether an entry lies at or below the path and in the period.
 func (m *Mount) selects(p Period, path string, deleted int64) bool {
-	at := time.Unix(0, deleted)
-	return mountpoint.Within(path, m.Path) && !at.Before(p.Since) && (p.Until.IsZero() || !at.After(p.Until))
+	return mountpoint.Within(path, m.Path) && p.includes(deleted)
 }
 
 // concerns reports whether a directory lies above, at or below the path.
@@ -99,7 +98,7 @@ func (m *Mount) eachTreeAtPath(ctx context.Context, fn func(*tree) error) error 
 	_, _, missing := lstat(m.Path)
 	visit := func(t *tree) error {
 		if slices.ContainsFunc(t.files, func(f *file) bool { return f.path() == m.Path }) ||
-			slices.ContainsFunc(t.dirs, func(d *directory) bool { return mountpoint.Within(d.path, m.Path) }) {
+			slices.ContainsFunc(t.dirs, func(d *directory) bool { return d.within(m.Path) }) {
 			missing = nil
 		}
 		return fn(t)

@@ -122,8 +122,8 @@ func testTrash(t *testing.T, s trashSite) {
 	for _, name := range []string{"Projects.Old", "Projects", "Empty"} {
 		ok(t, "deleting a folder", client.Delete(name).Wait())
 	}
-	restore("directories: 4", home+"/Maildir/.Projects")
-	restore("directories: 8", home)
+	restore("directories: 8", home+"/Maildir/.Projects")
+	restore("directories: 4", home)
 	unchanged("deleting folders")
 	d.wants(t, user, map[string]int{"INBOX": 15, "Projects": 10, "Projects.Old": 5, "Empty": 0})
 	ok(t, "logging out", client.Logout().Wait())

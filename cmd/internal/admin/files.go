@@ -10,6 +10,7 @@ import (
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/trash"
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 )
 
 // OpenTrash finds the trash at a path on a mount.
@@ -67,6 +68,15 @@ func (s socket) NextData(ctx context.Context, ino objstore.Ino, off uint64) (sta
 
 func (s socket) CopyXattrs(ctx context.Context, from, to objstore.Ino) error {
 	return outcome(adminapi.CopyXattrs.Call(ctx, s.mount, adminapi.InodePair{From: from, To: to}))
+}
+
+func (s socket) Quotas(ctx context.Context, dir objstore.Ino) (trash.Quotas, error) {
+	return adminapi.Unpack(adminapi.QuotasOfDir.Call(ctx, s.mount, dir))
+}
+
+func (s socket) SetQuota(ctx context.Context, dir quota.Dir, limit quota.Amount) error {
+	_, err := adminapi.SetQuota.Call(ctx, s.mount, adminapi.QuotaChange{Dir: dir, Bytes: &limit.Bytes, Files: &limit.Files})
+	return err
 }
 
 func (s socket) Remove(ctx context.Context, vol objstore.VolumeID, ids []objstore.TrashID) error {

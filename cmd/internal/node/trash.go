@@ -9,6 +9,7 @@ import (
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/trash"
 	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
 	"pillarbox/objstore/seal"
 )
 
@@ -31,6 +32,7 @@ func (m *mount) serveTrash(s *adminapi.Server, store adminapi.Enforcer) {
 		}
 		return page, err
 	})
+	adminapi.ServeResult(s, adminapi.QuotasOfDir, m.quotasOfDir)
 	adminapi.ServeResult(s, adminapi.StatTrashed, m.statTrashed)
 	adminapi.ServeResult(s, adminapi.PathOfDir, m.FS.PathOf)
 	adminapi.ServeResult(s, adminapi.ReadTrashed, m.readTrashed)
@@ -136,4 +138,17 @@ func (s *Store) copyXattrs(ctx context.Context, from, to objstore.Ino) error {
 		}
 	}
 	return nil
+}
+
+func (s *Store) quotasOfDir(ctx context.Context, dir objstore.Ino) (q trash.Quotas, err error) {
+	q.Status = s.Client.Quotas(ctx, dir)
+	if !dir.IsVolumeRoot() || !s.Client.Map().Allows(objstore.FeatureQuotas) {
+		return q, nil
+	}
+	if q.Own, err = quota.Get(ctx, s.Client, dir); err != nil {
+		return q, err
+	}
+	usage, err := s.Client.Usage(ctx, []objstore.VolumeID{dir.Volume()})
+	q.Used = usage[dir.Volume()].Used
+	return q, err
 }

@@ -5,24 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
 
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/core/plural"
 	"pillarbox/internal/doveadm"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/export"
 	"pillarbox/internal/trash"
 )
-
-// uidsPerImport keeps doveadm's arguments short.
-const uidsPerImport = 1000
 
 // dboxMerge adds the missing messages of an sdbox or mdbox with 'doveadm import'. Only Dovecot
 // can read and update the indexes of those formats.
@@ -30,13 +24,15 @@ type dboxMerge struct {
 	*merger
 	box      trash.Dbox
 	snapshot *trash.Snapshot
-	selected string // the path to restore
-	doubt    error  // why nothing may be added
-	gone     bool   // there is no live box, and doveadm must not create one
+	files    *trash.Merge // of the same account
+	selected string       // the path to restore
+	doubt    error        // why nothing may be added
+	gone     bool         // there is no live box, and doveadm must not create one
 
 	dir          string // a temporary copy of the box
 	live, staged doveadm.Runner
-	locks        []*os.File // for doveadm
+	names        doveadm.Namespace // of live
+	locks        []*os.File        // for doveadm
 }
 
 // run locks the account from the comparison to the last import, because doveadm imports duplicates.
@@ -63,12 +59,16 @@ func (d *dboxMerge) count(ctx context.Context, rd *reader, v *Version) error {
 		if len(d.report.Failed) > 0 {
 			return fmt.Errorf("%q: %w", d.report.Failed[0].Path, errDataMissing)
 		}
-		missing, present, err := d.compare(ctx, old)
+		live, err := d.liveMessages(ctx)
+		if err != nil {
+			return err
+		}
+		missing, present := d.compare(old, live)
 		v.Messages += present
 		for _, messages := range missing {
 			v.Messages, v.Missing = v.Messages+len(messages), v.Missing+len(messages)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -89,6 +89,11 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 	}
 	if err != nil {
 		return d.byHand(fmt.Errorf("%w; Dovecot must run on this host, and may need --dovecot-conf", err))
+	}
+	if !d.gone {
+		if d.names, err = d.live.Namespace(ctx); err != nil {
+			return d.byHand(err)
+		}
 	}
 	return withTempDir(d.r.opt.Log, func(temp string, lock *os.File) error {
 		d.live.Locks = append(d.locks, lock)
@@ -148,43 +153,6 @@ func (d *dboxMerge) pathOf(folder string) string {
 	return filepath.Join(d.box.Path, "mailboxes", maildir.EncodeName(folder))
 }
 
-func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) error {
-	missing, present, err := d.compare(ctx, old)
-	if d.report.Present += present; err != nil || len(missing) == 0 {
-		return err
-	}
-	if d.doubt != nil {
-		return d.doubt
-	}
-	if err := d.Mount.CheckEncryption(ctx, d.snapshot, d.snapshot.Path); err != nil {
-		return err
-	}
-	for _, messages := range missing {
-		if slices.ContainsFunc(messages, d.isUnindexed) {
-			return fmt.Errorf("%q has message files that Dovecot does not show, as after 'trash restore'; "+
-				"run \"doveadm force-resync -u USER '*'\" and repeat the command", d.pathOf(messages[0].Folder))
-		}
-	}
-	// With this flag, the user's next expunge would remove a restored message again.
-	if _, err := d.staged.Run(ctx, "flags remove", `\Deleted`, "deleted"); err != nil {
-		return err
-	}
-	for _, folder := range slices.Sorted(maps.Keys(missing)) {
-		for batch := range slices.Chunk(missing[folder], uidsPerImport) {
-			if err := d.add(ctx, batch); err != nil {
-				return err
-			}
-		}
-	}
-	if d.DryRun {
-		return nil
-	}
-	if missing, _, err = d.compare(ctx, old); err == nil && len(missing) > 0 {
-		err = fmt.Errorf("after 'doveadm import', %q still lacks mail of %s; repeat the command", d.box.Path, plural.Count(len(missing), "folder", "folders"))
-	}
-	return err
-}
-
 // isUnindexed reports whether a live sdbox has the file of a missing message. After an import,
 // the next rebuild of the index would show the message twice.
 func (d *dboxMerge) isUnindexed(m doveadm.Row) bool {
@@ -197,21 +165,37 @@ func (d *dboxMerge) isUnindexed(m doveadm.Row) bool {
 	return err == nil && live.Size() == old.Size() && live.ModTime().Equal(old.ModTime())
 }
 
+// liveMessages lists the user's messages, with the plain names of their folders.
+func (d *dboxMerge) liveMessages(ctx context.Context) ([]doveadm.Row, error) {
+	if d.gone {
+		return nil, nil
+	}
+	live, err := d.live.Run(ctx, "fetch", "mailbox mailbox-guid uid guid", "all")
+	for i, m := range live {
+		live[i].Folder = d.names.Plain(m.Folder)
+	}
+	return live, err
+}
+
 // compare returns the selected messages that the live account lacks, by folder. As with Maildir,
-// each live copy in another folder stands for one message.
-func (d *dboxMerge) compare(ctx context.Context, old []doveadm.Row) (missing map[string][]doveadm.Row, present int, err error) {
-	var live []doveadm.Row
-	if !d.gone {
-		live, err = d.live.Run(ctx, "fetch", "mailbox-guid guid", "all")
+// each live copy in another folder stands for one message, unless the user has moved it to Trash.
+func (d *dboxMerge) compare(old, live []doveadm.Row) (missing map[string][]doveadm.Row, present int) {
+	type message struct {
+		guid    string
+		deleted bool
 	}
-	if err != nil {
-		return nil, 0, err
+	type place struct {
+		folder string
+		message
 	}
-	type place struct{ folder, message string }
-	inPlace, spare := map[place]int{}, map[string]int{}
+	intoTrash := d.Folder.IsSet() && isTrashName(d.names.Plain(d.Folder.Name()))
+	placeOf := func(m doveadm.Row) place {
+		return place{m.FolderGUID, message{m.GUID, !intoTrash && isTrashName(m.Folder)}}
+	}
+	inPlace, spare := map[place]int{}, map[message]int{}
 	for _, m := range live {
-		inPlace[place{m.FolderGUID, m.GUID}]++
-		spare[m.GUID]++
+		inPlace[placeOf(m)]++
+		spare[placeOf(m).message]++
 	}
 	var displaced []doveadm.Row
 	for _, m := range old {
@@ -219,44 +203,26 @@ func (d *dboxMerge) compare(ctx context.Context, old []doveadm.Row) (missing map
 		if selected {
 			present++
 		}
-		if p := (place{m.FolderGUID, m.GUID}); inPlace[p] > 0 {
+		if p := placeOf(m); inPlace[p] > 0 {
 			inPlace[p]--
-			spare[m.GUID]--
+			spare[p.message]--
 		} else if selected {
 			displaced = append(displaced, m)
 		}
 	}
 	missing = map[string][]doveadm.Row{}
 	for _, m := range displaced {
-		if spare[m.GUID]--; spare[m.GUID] < 0 {
+		switch alike, kept := placeOf(m).message, (message{guid: m.GUID}); {
+		case spare[alike] > 0:
+			spare[alike]--
+		case spare[kept] > 0:
+			spare[kept]--
+		default:
 			missing[m.Folder] = append(missing[m.Folder], m)
-			present--
+			if present--; spare[message{m.GUID, true}] > 0 {
+				d.seq.Note(trash.NoteCopyInTrash)
+			}
 		}
 	}
-	return missing, present, nil
-}
-
-// add imports messages of one folder.
-func (d *dboxMerge) add(ctx context.Context, messages []doveadm.Row) error {
-	var uids []string
-	for _, m := range messages {
-		uids = append(uids, m.UID.String())
-	}
-	query := []string{"mailbox-guid", messages[0].FolderGUID, "uid", strings.Join(uids, ",")}
-	file := File{Folder: d.pathOf(filepath.Join(d.Folder.Name(), messages[0].Folder))}
-	if !d.DryRun {
-		if _, err := d.live.Run(ctx, "import", append([]string{d.box.Format + ":" + d.dir, d.Folder.Name()}, query...)...); err != nil {
-			return err
-		}
-	} else if described, err := d.staged.Run(ctx, "fetch", append([]string{"size.virtual hdr.from.utf8 hdr.subject.utf8"}, query...)...); err != nil {
-		file.Error = "the message has no readable header" // a plugin may have encrypted it
-	} else {
-		messages = described
-	}
-	for _, m := range messages {
-		size, _ := m.Size.Int64() // it is only shown
-		file.Size, file.From, file.Subject = uint64(size), m.From, m.Subject
-		d.report.Messages = append(d.report.Messages, file)
-	}
-	return context.Cause(ctx)
+	return missing, present
 }

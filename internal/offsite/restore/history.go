@@ -90,7 +90,7 @@ func (r *history) compare(ctx context.Context, backups *ship.Backups, m *trash.M
 			v.Dbox = v.Dbox || len(c.Dboxes) > 0
 			return nil
 		}
-		plan := &merger{MergeTarget: &MergeTarget{Mount: m, DryRun: true, DovecotConf: r.dovecotConf}, r: &r.driver, report: newMerged()}
+		plan := &merger{MergeTarget: &MergeTarget{Mount: m, DryRun: true, DovecotConf: r.dovecotConf}, r: &r.driver, report: newMerged(), seq: m.NewSequence(true, r.dovecotConf)}
 		for _, box := range c.Dboxes {
 			if err := (&dboxMerge{merger: plan, box: box, snapshot: snapshot, selected: c.Path}).count(ctx, rd, v); err != nil {
 				return err

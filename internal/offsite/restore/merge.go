@@ -6,15 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/export"
 	"pillarbox/internal/trash"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
+	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
 )
 
@@ -36,6 +40,7 @@ func storePath(m *trash.Mount) string {
 type merger struct {
 	*MergeTarget
 	r       *driver
+	seq     *trash.Sequence
 	report  *Merged
 	created map[string]bool // directories above the accounts
 }
@@ -46,7 +51,8 @@ func (r *driver) merge(ctx context.Context, s *source) error {
 	if err != nil {
 		return err
 	}
-	r.result.Merged = m.report
+	r.result.Merged, m.seq = m.report, m.Mount.NewSequence(m.DryRun, m.DovecotConf)
+	defer m.report.finish(m.seq)
 	err = r.eachEntry(ctx, s, entries, func(rd *reader, e rootEntry) error {
 		path := filepath.Join(m.Mount.Root(), e.path)
 		err := m.entry(ctx, rd, e, path)
@@ -148,6 +154,7 @@ func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path stri
 		defer m.r.step("restoring " + e.path)
 		return rd.fetch(ctx, files)
 	}}
+	s.Moved = m.r.opt.Account != "" && filepath.Clean("/"+m.r.opt.Account) != e.path
 	c, err := m.Mount.Compare(ctx, s)
 	if errors.Is(err, trash.ErrNotInSnapshot) {
 		return m.notFound()
@@ -166,18 +173,22 @@ func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path stri
 		return doubt
 	}
 	// In doubt, only an account that lacks nothing passes, as one does after its restore.
-	restored, err := m.Mount.Merge(ctx, c, trash.RestoreOptions{To: m.Folder, AllFiles: m.AllFiles, DryRun: m.DryRun || doubt != nil, Progress: m.r.opt.Progress})
-	if doubt != nil && len(restored.Restored)+restored.Directories > 0 {
-		return doubt
+	files, err := m.seq.PlanMerge(ctx, c, trash.RestoreOptions{To: m.Folder, AllFiles: m.AllFiles, Progress: m.r.opt.Progress})
+	if err != nil {
+		return err
 	}
+	restored, err := files.Run(ctx, doubt) // first, because a dbox may need attachments in the account
 	m.report.add(c, restored)
 	m.r.result.LostFiles += s.Damaged()
 	for _, box := range c.Dboxes {
 		if err == nil {
-			err = (&dboxMerge{merger: m, box: box, snapshot: s, selected: c.Path, doubt: doubt}).run(ctx, rd)
+			err = (&dboxMerge{merger: m, box: box, snapshot: s, files: files, selected: c.Path, doubt: doubt}).run(ctx, rd)
 		}
 	}
-	return err
+	if err != nil || doubt != nil {
+		return err
+	}
+	return files.Finish(ctx)
 }
 
 // wholeAccount copies an account that has no live mail, with all its files and its quota.
@@ -195,24 +206,50 @@ func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *trash.Snapshot
 	} else if !mountpoint.Within(s.Path, m.Mount.Path) {
 		return fault.Usage.Errorf("the account %q is missing; give that path to restore the whole account", s.Path)
 	}
-	account := WholeAccount{Path: s.Path, Messages: c.Messages()}
-	if !m.DryRun {
-		err := os.Mkdir(s.Path, 0o700)
-		if err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
-		}
-		if refusal := m.Mount.CheckEncryption(ctx, s, s.Path); refusal != nil && err == nil {
-			return errors.Join(refusal, os.Remove(s.Path))
-		} else if refusal != nil {
-			return refusal
-		}
-		copied, err := rd.export(ctx, rd.target(s.Top, s.Path), true)
-		if err != nil {
-			return err
-		}
-		m.noteDamage(copied)
-		account.Files = int(copied.Files)
+	size, mail := c.Whole()
+	need := size
+	if rd.target(s.Top, s.Path).Interrupted() { // the first run has checked the whole, and a part counts as used by now
+		need = quota.Amount{Files: 1}
 	}
-	m.report.Accounts = append(m.report.Accounts, account)
-	return nil
+	return m.seq.Run(ctx, s.Path, nil, mailmerge.Plan{
+		Need:  need,
+		Check: func(ctx context.Context) error { return m.seq.CheckLayout(ctx, c) },
+		Apply: func(ctx context.Context) error {
+			copied, err := m.copyAccount(ctx, rd, s)
+			if err != nil {
+				return err
+			}
+			m.noteDamage(copied)
+			mail = slices.DeleteFunc(mail, func(path string) bool { return slices.Contains(copied.Damaged, path) })
+			m.report.Accounts = append(m.report.Accounts, WholeAccount{Path: s.Path, Messages: c.Messages(), Files: int(copied.Files)})
+			m.report.Bytes += size.Bytes
+			return nil
+		},
+		Confirm: func(ctx context.Context) error {
+			failed := m.seq.Confirm(ctx, s.Path, mail)
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			for _, path := range slices.Sorted(maps.Keys(failed)) {
+				m.report.fail(path, failed[path])
+			}
+			return nil
+		},
+	})
+}
+
+func (m *merger) copyAccount(ctx context.Context, rd *reader, s *trash.Snapshot) (*export.Report, error) {
+	if m.DryRun {
+		return &export.Report{}, nil
+	}
+	err := os.Mkdir(s.Path, 0o700)
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, err
+	}
+	if refusal := m.Mount.CheckEncryption(ctx, s, s.Path); refusal != nil && err == nil {
+		return nil, errors.Join(refusal, os.Remove(s.Path))
+	} else if refusal != nil {
+		return nil, refusal
+	}
+	return rd.export(ctx, rd.target(s.Top, s.Path), true)
 }

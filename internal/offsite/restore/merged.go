@@ -19,6 +19,8 @@ type Merged struct {
 	Resized     []string       `json:"resized,omitempty"` // the paths of those of Present that have another size now
 	Other       []File         `json:"other"`             // missing, but not mail
 	Failed      []File         `json:"failed"`
+	Bytes       uint64         `json:"bytes"`     // of Messages, Files and Accounts
+	Confirmed   int            `json:"confirmed"` // the messages that Dovecot has read; for a whole mdbox, its files
 	Notes       []string       `json:"notes,omitempty"`
 	Dbox        bool           `json:"-"` // the path has sdbox or mdbox mail
 }
@@ -60,6 +62,14 @@ func (m *Merged) files() int {
 	return n
 }
 
+// finish adds the totals.
+func (m *Merged) finish(seq *trash.Sequence) {
+	m.Notes, m.Confirmed = seq.Notes, seq.Confirmed
+	for _, f := range slices.Concat(m.Messages, m.Files) {
+		m.Bytes += f.Size
+	}
+}
+
 func (m *Merged) fail(path string, cause error) {
 	m.Failed = append(m.Failed, File{Path: path, Error: cause.Error()})
 }
@@ -87,10 +97,5 @@ func (m *Merged) add(c *trash.Comparison, r trash.Restored) {
 	}
 	for _, it := range r.Failed {
 		m.Failed = append(m.Failed, fileOf(it))
-	}
-	for _, note := range r.Notes {
-		if !slices.Contains(m.Notes, note) {
-			m.Notes = append(m.Notes, note)
-		}
 	}
 }

@@ -1,0 +1,185 @@
+package trash
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/mailmerge"
+	"pillarbox/internal/newfile"
+	"pillarbox/objstore"
+)
+
+// apply begins with subscriptions and rights. After an interruption, the folders would no longer look new.
+func (p *plan) apply(ctx context.Context) error {
+	dirs := p.newDirs()
+	if !p.DryRun {
+		if err := p.subscribe(ctx, dirs); err != nil {
+			return err
+		}
+		for _, d := range p.rights {
+			if err := p.copyRights(ctx, d); err != nil {
+				return err
+			}
+		}
+	}
+	var batch []*job
+	var size uint64
+	for _, j := range p.jobs {
+		if j.err == nil {
+			j.err = p.prepare(ctx, j)
+		}
+		if batch, size = append(batch, j), size+j.Attr.Size; len(batch) == batchFiles || size >= batchBytes {
+			if err := p.runBatch(ctx, batch); err != nil {
+				return err
+			}
+			batch, size = nil, 0
+		}
+	}
+	for _, d := range p.dirs {
+		if err := p.ensure(ctx, d); err != nil {
+			p.result.Failed = append(p.result.Failed, Item{Folder: d.path, Path: d.path, Error: err.Error()})
+		}
+	}
+	if err := p.runBatch(ctx, batch); err != nil || p.DryRun {
+		return err
+	}
+	return p.resetRightsList(append(dirs, p.rights...)...)
+}
+
+// prepare creates the directory of a file, and gives a message the keyword letters of its folder.
+func (p *plan) prepare(ctx context.Context, j *job) (err error) {
+	if p.To.IsSet() {
+		err = p.createFolder(ctx, j.to)
+	} else {
+		err = p.ensure(ctx, j.file.dir)
+	}
+	if err != nil {
+		return err
+	}
+	from := j.file.dir
+	if j.isMessage() {
+		err = p.renameKeywords(ctx, j)
+	} else if isMessagePath(j.path()) && (!from.removed() || from.byServer || from.unindexed) {
+		p.note(noteSdboxFlags)
+	}
+	if err != nil {
+		return err
+	}
+	return p.checkEncryption(ctx, j.Ino.Volume(), j.dir)
+}
+
+// addMessages copies messages into one directory. It locks their folder only to give them their
+// names, because deliveries wait for that lock.
+func (p *plan) addMessages(ctx context.Context, dir *os.File, jobs []*job) error {
+	var mu sync.Mutex
+	staged := map[*job]*newfile.File{}
+	inParallel(jobs, func(j *job) {
+		if j.Attr.Mode&objstore.ModeType == objstore.ModeSymlink {
+			return
+		}
+		out, err := p.stageFile(ctx, dir, j.name, j.Attr, func(out *os.File) error { return p.copyData(ctx, out, j.file) })
+		mu.Lock()
+		defer mu.Unlock()
+		if j.err = err; err == nil {
+			staged[j] = out
+		}
+	})
+	defer func() {
+		for _, out := range staged {
+			_ = out.Close() // Sync has reported the write errors
+		}
+	}()
+	// A message keeps its UID only if it returns together with its folder.
+	var renumber []string
+	to := jobs[0].to
+	unopened := p.made[to.path] && !exists(to.path, mailmerge.IndexLog)
+	for _, j := range jobs {
+		if j.err == nil && (!unopened || time.Duration(j.file.dir.deleted-j.Deleted) > removalTime) {
+			renumber = append(renumber, j.name)
+		}
+	}
+	return to.Add(ctx, renumber, func() {
+		for _, j := range jobs {
+			if out := staged[j]; out != nil {
+				j.err = out.Link()
+			} else if j.err == nil {
+				j.err = p.copySymlink(ctx, j.file, dir, j.name)
+			}
+		}
+	})
+}
+
+func (p *plan) copyBatch(ctx context.Context, batch []*job) {
+	var others []*job
+	messages := map[string][]*job{}
+	for _, j := range batch {
+		if j.err == nil && j.isMessage() {
+			messages[j.dir] = append(messages[j.dir], j)
+		} else if j.err == nil {
+			others = append(others, j)
+		}
+	}
+	inParallel(others, func(j *job) { j.err = p.copyFile(ctx, j.file, j.dir, j.name) })
+	for path, all := range messages {
+		slices.SortFunc(all, func(a, b *job) int { return cmp.Compare(a.name, b.name) }) // the order of their UIDs
+		for jobs := range slices.Chunk(all, mailmerge.MaxAdd) {
+			err := p.inDir(path, func(dir *os.File) error { return p.addMessages(ctx, dir, jobs) })
+			for _, j := range jobs {
+				j.err = cmp.Or(j.err, err)
+			}
+		}
+	}
+}
+
+// runBatch copies some files, makes them durable, and removes their entries from the trash.
+func (p *plan) runBatch(ctx context.Context, batch []*job) error {
+	if !p.DryRun {
+		p.copyBatch(ctx, batch)
+	}
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	written := map[string]bool{}
+	for _, j := range batch {
+		it := j.item()
+		if it.Name, it.Path = j.name, j.target(); j.to != nil {
+			it.Folder = j.to.path
+		}
+		switch j.err {
+		case nil:
+			if p.DryRun && p.snapshot != nil {
+				it.file = j.file
+				p.ReadHeaders(ctx, &it)
+			}
+			p.result.Restored, written[j.dir] = append(p.result.Restored, it), true
+			p.gone.file(j.file)
+		case unix.EEXIST: // a wrapped EEXIST is about another name
+			p.result.Existing = append(p.result.Existing, it)
+		default:
+			it.Error = j.err.Error()
+			p.result.Failed = append(p.result.Failed, it)
+		}
+	}
+	p.Progress(int64(len(p.result.Restored)+len(p.result.Existing)+len(p.result.Failed)), p.total)
+	if p.DryRun {
+		return nil
+	}
+	var failed error
+	for dir := range written {
+		failed = errors.Join(failed, p.inDir(dir, (*os.File).Sync))
+	}
+	if failed != nil || p.snapshot != nil {
+		return failed
+	}
+	if err := p.markRestored(ctx, batch); err != nil {
+		return err
+	}
+	return p.gone.commit(ctx, p.Mount)
+}

@@ -1,0 +1,114 @@
+package trash
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"pillarbox/objstore/quota"
+)
+
+const (
+	cryptMagic     = "CRYPTED\x03\x07"
+	maxCryptHeader = 512 // includes the header of an sdbox file
+)
+
+var errFolderKey = errors.New("mail_crypt has encrypted mail with a key that this folder lacks; " +
+	"the key is in the mail_attribute_dict of that time, so restore a copy of the account from a backup with --account and --to")
+
+// check strikes the unreadable messages from the plan, and refuses a plan that would do harm.
+func (p *plan) check(ctx context.Context) error {
+	if len(p.mail()) == 0 {
+		return nil
+	}
+	p.user = p.seq.user(ctx, p.target)
+	if err := p.checkLayout(ctx); err != nil {
+		return err
+	}
+	if err := p.checkRights(ctx); err != nil {
+		return err
+	}
+	if p.readSources(ctx); p.user == nil {
+		return nil
+	}
+	if err := p.checkKeys(ctx); err != nil {
+		return err
+	}
+	// To count a dbox that lacks files, Dovecot would remove them from its index.
+	if need := p.maildirAmount(); need.Files > 0 {
+		p.quotas = p.seq.DovecotQuotas(ctx, p.user.Runner)
+		return p.quotas.CheckRoom(need)
+	}
+	return nil
+}
+
+func (p *plan) maildirAmount() (sum quota.Amount) {
+	for _, j := range p.mail() {
+		if j.isMessage() {
+			sum.Add(quota.Amount{Bytes: j.Attr.Size, Files: 1})
+		}
+	}
+	return sum
+}
+
+// readSources reads each message to its end.
+func (p *plan) readSources(ctx context.Context) {
+	inParallel(p.mail(), func(j *job) {
+		var start bytes.Buffer
+		if j.err = p.read(ctx, &start, j.file, maxStart); j.err == nil {
+			j.err = p.readRange(ctx, io.Discard, j.file, uint64(start.Len()), j.Attr.Size)
+		}
+		if header := start.Next(maxCryptHeader); isMessagePath(j.path()) && bytes.Contains(header, []byte(cryptMagic)) {
+			j.header = bytes.Clone(header)
+		}
+	})
+}
+
+func inParallel(jobs []*job, fn func(*job)) {
+	var calls errgroup.Group
+	calls.SetLimit(copyWorkers)
+	for _, j := range jobs {
+		calls.Go(func() error { fn(j); return nil })
+	}
+	_ = calls.Wait() // the jobs hold the errors
+}
+
+// checkKeys refuses mail that Dovecot could not decrypt. It deletes a folder's keys with the folder.
+func (p *plan) checkKeys(ctx context.Context) error {
+	byFolder := map[string][]*job{}
+	for _, j := range p.mail() {
+		source, dir := j.folder(), j.dir
+		if j.isMessage() {
+			dir = filepath.Dir(dir)
+		}
+		// After rm, the trash returns a folder with its GUID, under which Dovecot still has the keys.
+		returnsWhole := p.snapshot == nil && dir == source.path && source.removed() && !source.byServer
+		if j.header != nil && (!returnsWhole || exists(dir, ".")) {
+			byFolder[dir] = append(byFolder[dir], j)
+		}
+	}
+	if len(byFolder) == 0 {
+		return nil
+	}
+	if uses, err := p.user.UsesFolderKeys(ctx); err != nil || !uses {
+		return err
+	}
+	for dir, jobs := range byFolder {
+		keys, err := p.user.FolderKeys(ctx, dir)
+		if err != nil {
+			return err
+		}
+		for _, j := range jobs {
+			if !slices.ContainsFunc(keys, func(id []byte) bool { return bytes.Contains(j.header, id) }) {
+				return fmt.Errorf("%q: %w", dir, errFolderKey)
+			}
+		}
+	}
+	return nil
+}

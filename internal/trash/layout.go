@@ -1,0 +1,83 @@
+package trash
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"pillarbox/internal/doveadm"
+	"pillarbox/internal/mailmerge"
+)
+
+const (
+	dboxInbox = "/mailboxes/INBOX/" + mailmerge.DboxMails
+
+	adviceCopy      = "restore a copy of the account with --account and --to, and add its mail with 'doveadm import'"
+	adviceElsewhere = "give a narrower path, or restore Maildir messages to a new absolute path with --to and add them with 'doveadm import'"
+)
+
+func isMaildirName(path string) bool {
+	return strings.EqualFold(strings.TrimPrefix(filepath.Base(path), "."), "Maildir")
+}
+
+// hasDbox reports whether a live account has an sdbox or mdbox in one of the usual places.
+func hasDbox(account string) bool {
+	return slices.ContainsFunc([]string{".", "mdbox", "sdbox", "dbox", "mail"}, func(name string) bool { return exists(account, name+dboxInbox) })
+}
+
+// checkLayout refuses mail of a location that the user's inbox has left.
+func (p *plan) checkLayout(ctx context.Context) error {
+	if p.To.path != "" {
+		return nil
+	}
+	var locations []doveadm.Location
+	for _, d := range p.dirs {
+		if top, found := strings.CutSuffix(d.path, dboxInbox); found {
+			locations = append(locations, doveadm.Location{Path: top, Dbox: true})
+		}
+	}
+	converted := hasDbox(p.target)
+	for _, f := range p.folders {
+		if f.adds && !f.public && (converted || isMaildirName(f.top.path)) {
+			locations = append(locations, doveadm.Location{Path: f.top.path})
+		}
+	}
+	advice := adviceElsewhere
+	if p.snapshot != nil {
+		advice = adviceCopy
+	}
+	if p.user != nil {
+		return withAdvice(p.user.CheckLayout(ctx, locations), advice)
+	}
+	for _, l := range locations {
+		if converted && !l.Dbox && !exists(l.Path, "cur") {
+			return fmt.Errorf("the account has dbox mail now, and no Maildir in %q; %s", l.Path, advice)
+		}
+	}
+	return nil
+}
+
+// CheckLayout refuses to restore a whole account in a format that Dovecot no longer uses for it.
+func (s *Sequence) CheckLayout(ctx context.Context, c *Comparison) error {
+	var locations []doveadm.Location
+	for path := range c.tree.paths {
+		if top, found := strings.CutSuffix(path, dboxInbox); found {
+			locations = append(locations, doveadm.Location{Path: top, Dbox: true})
+		} else if top, found := strings.CutSuffix(path, "/cur"); found && isMaildirName(top) {
+			locations = append(locations, doveadm.Location{Path: top})
+		}
+	}
+	if u := s.user(ctx, c.tree.top.path); u != nil {
+		return withAdvice(u.CheckLayout(ctx, locations), adviceCopy)
+	}
+	return nil
+}
+
+func withAdvice(err error, advice string) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w; %s", err, advice)
+}

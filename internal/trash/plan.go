@@ -1,0 +1,135 @@
+package trash
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/doveadm"
+	"pillarbox/internal/mailmerge"
+	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
+)
+
+// job is a file and the place that it goes to.
+type job struct {
+	*file
+	dir, name string
+	to        *folder // for a Maildir message
+	header    []byte  // of a message that the mail server has encrypted
+	err       error   // unix.EEXIST itself if the file is not missing
+}
+
+func (j *job) target() string { return filepath.Join(j.dir, j.name) }
+
+// holdsMail reports whether Dovecot can be asked for a file.
+func (f *file) holdsMail() bool {
+	return f.Attr.Mode&objstore.ModeType == objstore.ModeRegular && (isMessagePath(f.path()) || maildir.IsDboxFile(f.path()))
+}
+
+// folder returns the directory that has the rights for a file.
+func (f *file) folder() *directory {
+	if f.isMessage() {
+		return f.dir.parent
+	}
+	return f.dir
+}
+
+// plan has the files and directories that return from one volume of the trash or a snapshot.
+type plan struct {
+	*restore
+	tree   *tree
+	target string // the account that receives them
+	jobs   []*job
+	dirs   []*directory // to create even if no job needs them
+	rights []*directory // existing folders that get their rights back
+
+	user   *doveadm.User // nil unless the check has found one
+	quotas doveadm.Quotas
+}
+
+// newPlan changes nothing. Files and dirs are the selected ones.
+func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*directory) (*plan, error) {
+	r.folders, r.claimed, r.made, r.account = map[string]*folder{}, map[string]bool{}, map[string]bool{}, t.top
+	p := &plan{restore: r, tree: t, target: r.To.account(t.top.path)}
+	files, unneeded := r.withoutOthers(ctx, t, files)
+	r.total += int64(len(files))
+	imported, err := r.importedAgain(ctx, files)
+	if err != nil {
+		return nil, err
+	}
+	blocked := dboxConflicts(files)
+	for _, f := range files {
+		j := &job{file: f, dir: f.dir.path, name: f.Name}
+		switch {
+		case blocked(f.dir):
+			j.err = errDboxConflict
+		case imported[f]:
+			j.err = unix.EEXIST
+		case f.isMessage():
+			j.err = r.planMessage(ctx, j)
+		default:
+			j.err = r.planFile(f)
+		}
+		p.jobs = append(p.jobs, j)
+	}
+	// The directories of S3 uploads are of no use without their parts.
+	p.dirs = slices.DeleteFunc(dirs, func(d *directory) bool {
+		return d.finished || unneeded[d] || blocked(d) || strings.Contains(d.path, "/.s3/uploads/")
+	})
+	return p, p.adopt()
+}
+
+func (r *restore) planFile(f *file) error {
+	claimed := r.claimed[f.path()]
+	r.claimed[f.path()] = true
+	if claimed && maildir.IsDboxFile(f.path()) {
+		return errDboxConflict
+	}
+	if claimed || exists(f.dir.path, f.Name) {
+		return unix.EEXIST
+	}
+	return nil
+}
+
+func (p *plan) run(ctx context.Context, doubt error) error {
+	var need quota.Amount
+	for _, j := range p.jobs {
+		if j.err == nil {
+			need.Add(mailmerge.AmountOf(j.Attr))
+		}
+	}
+	need.Files += uint64(len(p.newDirs()))
+	return p.seq.Run(ctx, p.target, doubt, mailmerge.Plan{Need: need, Check: p.check, Apply: p.apply, Confirm: p.confirm})
+}
+
+// mail returns the jobs that add mail and have not failed.
+func (p *plan) mail() []*job {
+	return slices.DeleteFunc(slices.Clone(p.jobs), func(j *job) bool { return j.err != nil || !j.holdsMail() })
+}
+
+// newDirs returns the removed directories that the plan creates.
+func (p *plan) newDirs() (dirs []*directory) {
+	seen := map[*directory]bool{}
+	add := func(d *directory) {
+		for ; d.removed() && !seen[d]; d = d.parent {
+			if _, tried := p.ready[d]; !tried && !exists(d.path, ".") {
+				dirs = append(dirs, d)
+			}
+			seen[d] = true
+		}
+	}
+	for _, j := range p.jobs {
+		if j.err == nil && !p.To.IsSet() {
+			add(j.file.dir)
+		}
+	}
+	for _, d := range p.dirs {
+		add(d)
+	}
+	return dirs
+}

@@ -1,0 +1,88 @@
+package trash
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pillarbox/internal/mailmerge"
+	"pillarbox/internal/mountpoint"
+)
+
+const (
+	noteIntoTrash = "mail that was emptied from the IMAP folder Trash returns there, until the user empties it again; --to FOLDER puts it elsewhere, " +
+		"and 'pillarbox restore' from a backup returns it to its earlier folders"
+	noteSeeTrash = "mail programs delete through the IMAP folder Trash, and mail was emptied from there; restore that folder's path with --to FOLDER"
+	// NoteCopyInTrash says that a restore from a snapshot does not count the IMAP folder Trash.
+	NoteCopyInTrash = "some of these messages are also in the IMAP folder Trash; those copies stay until the user empties it"
+)
+
+func (p Period) includes(deleted int64) bool {
+	at := time.Unix(0, deleted)
+	return !at.Before(p.Since) && (p.Until.IsZero() || !at.After(p.Until))
+}
+
+// inLostSubfolder reports whether a directory belongs to a deleted Maildir++ subfolder of a path.
+// Such a folder lies beside its parent.
+func (d *directory) inLostSubfolder(path string) bool {
+	if !strings.HasPrefix(d.path, path+".") || filepath.Base(path)[0] != '.' || isMaildirName(path) {
+		return false
+	}
+	for ; d != nil; d = d.parent {
+		if filepath.Dir(d.path) == filepath.Dir(path) {
+			return d.isMaildir() && (d.removed() || d.replaced)
+		}
+	}
+	return false
+}
+
+// within reports whether a directory returns with a path.
+func (d *directory) within(path string) bool {
+	return mountpoint.Within(d.path, path) || d.inLostSubfolder(path)
+}
+
+func (f *file) within(path string) bool { return f.path() == path || f.dir.within(path) }
+
+// selected returns the entries of the trash that the options ask for.
+func (r *restore) selected(t *tree) (files []*file, dirs []*directory) {
+	for _, f := range t.files {
+		excluded := f.isControl() || r.To.IsSet() && !f.isMessage() || r.Shallow && f.item().Folder != r.Path
+		if !excluded && r.includes(f.Deleted) && f.within(r.Path) {
+			files = append(files, f)
+		}
+	}
+	if r.To.IsSet() || r.Shallow {
+		return files, nil
+	}
+	for _, d := range t.dirs {
+		if r.includes(d.deleted) && d.within(r.Path) && !r.refused[d.path] {
+			dirs = append(dirs, d)
+		}
+	}
+	return files, dirs
+}
+
+// noteTrashFolder explains that the trash knows only the last folder of a message.
+func (r *restore) noteTrashFolder(t *tree, selected []*file) {
+	emptied := func(f *file) bool {
+		return f.holdsMail() && r.includes(f.Deleted) && isTrashFolder(t.top.path, f.folder().path)
+	}
+	if !r.To.IsSet() && slices.ContainsFunc(selected, emptied) {
+		r.note(noteIntoTrash)
+	} else if len(selected) == 0 && exists(r.Path, ".") && slices.ContainsFunc(t.files, func(f *file) bool { return emptied(f) && !f.within(r.Path) }) {
+		r.note(noteSeeTrash)
+	}
+}
+
+// isTrashFolder reports whether a folder, which need not exist, is the IMAP folder Trash or lies below it.
+func isTrashFolder(account, dir string) bool {
+	top, _, dbox := strings.Cut(dir, "/mailboxes/")
+	if filepath.Base(dir)[0] == '.' {
+		top = filepath.Dir(dir)
+	} else if !dbox { // LAYOUT=fs, in the home or in one of its directories
+		first, _, _ := strings.Cut(strings.TrimPrefix(dir, account+"/"), "/")
+		top = filepath.Join(account, first)
+	}
+	return mailmerge.NameOf(top, dir).IsTrash() || mailmerge.NameOf(account, dir).IsTrash()
+}
