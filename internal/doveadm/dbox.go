@@ -20,12 +20,14 @@ type Namespace struct {
 
 // Namespace finds out how the user names the folders of the dbox that has the inbox.
 func (d Runner) Namespace(ctx context.Context) (Namespace, error) {
-	want := filepath.Join(d.top(), "mailboxes/a/b", mailmerge.DboxMails)
-	for _, separator := range `/.^|\:` {
-		for _, parent := range []string{"", "INBOX"} {
-			n := Namespace{parent, string(separator)}
-			if dir, err := d.path(ctx, "mailbox", n.Name("a/b")); err == nil && dir == want { // a wrong guess may be an invalid name
-				return n, nil
+	const separators = `./^|:`
+	for _, separator := range strings.Split(separators, "") {
+		// Dovecot turns only its separator into a slash, but also leaves a slash as it is.
+		name := "a" + separator + "b.c^d|e:f"
+		want := filepath.Join(d.top(), "mailboxes", strings.ReplaceAll(name, separator, "/"), mailmerge.DboxMails)
+		for _, prefix := range []string{"", "INBOX" + separator} {
+			if dir, err := d.path(ctx, "mailbox", prefix+name); err == nil && dir == want { // a wrong guess may be an invalid name
+				return Namespace{strings.TrimSuffix(prefix, separator), separator}, nil
 			}
 		}
 	}

@@ -73,7 +73,8 @@ func (d Runner) run(ctx context.Context, out io.Writer, format, command string, 
 		cmd.Dir = "/"
 	}
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("doveadm %s: %w: %.500s", command, err, strings.Join(strings.Fields(stderr.String()), " "))
+		lines := slices.DeleteFunc(strings.Split(stderr.String(), "\n"), func(line string) bool { return strings.HasPrefix(line, "doveconf: Warning") })
+		return fmt.Errorf("doveadm %s: %w: %.500s", command, err, strings.Join(strings.Fields(strings.Join(lines, " ")), " "))
 	}
 	return nil
 }

@@ -20,7 +20,8 @@ var maildirParts = []string{"tmp", "new", "cur"}
 // ensure creates a removed directory and those above it, unless their names exist.
 func (r *restore) ensure(ctx context.Context, d *directory) error {
 	err, tried := r.ready[d]
-	if tried || d.parent == nil {
+	live := r.snapshot != nil && !d.removed() // after a rename, it no longer needs its parent
+	if tried || live || d.parent == nil {
 		return err
 	}
 	if err = r.ensure(ctx, d.parent); err == nil {
