@@ -28,7 +28,7 @@ func startDovecot24(t *testing.T, s *site) *dovecot {
 	base := s.base + "/dovecot"
 	d := &dovecot{imap: freePort(t), lmtp: freePort(t), conf: base + "/dovecot.conf", log: base + "/log"}
 	mkdir(t, base, 0, 0o755)
-	write(t, d.conf, s.sample(t, "`/etc/dovecot/dovecot.conf`, version 2.4")+fmt.Sprintf(`
+	write(t, d.conf, s.sample(t, "`/etc/dovecot/dovecot.conf`, version 2.4")+s.dovecotSettings+fmt.Sprintf(`
 base_dir = %[1]s/run
 state_dir = %[1]s/state
 log_path = %[2]s

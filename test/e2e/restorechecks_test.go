@@ -110,10 +110,15 @@ func TestRestoreHandsOverFolders(t *testing.T) {
 	u, alice := newLayoutUser(t, s.site, ""), s.writeInbox(t, "alice", 1)
 	c := u.login(t, u.name, nil)
 	selectBox(t, c, "INBOX")
-	must(t, 0, "sh", "-ec", `cd "$0"/Maildir; mkdir .Work.Old; cp -r cur .Work.Old; chown -R 6000 "$0"; chmod -R go= "$0"; rm -r "$0"`, alice)
+	must(t, 0, "sh", "-ec", `cd "$0"/Maildir; mkdir .Work.Old; cp -r cur .Work.Old; chown -R 6000 "$0"; chmod -R go= "$0"`, alice)
+	s.backUp(t)
+	ok(t, "removing the account", os.RemoveAll(alice))
+	s.restore(t, "restored 2 messages", "--dovecot-conf", u.conf, "--account", "example.org/alice", "--to", "Earlier", "--keep-folders", u.home)
 	harness.Run(t, "trash", "restore", "--dovecot-conf", u.conf, "--to", u.home+"/Maildir/.Alice", "--keep-folders", alice)
-	if inbox, old := selectBox(t, c, "Alice"), selectBox(t, c, "Alice.Work.Old"); inbox != 1 || old != 1 {
-		t.Errorf("the folders have %d and %d messages, want one each", inbox, old)
+	for _, folder := range []string{"Alice", "Alice.Work.Old", "Earlier", "Earlier.Work.Old"} {
+		if n := selectBox(t, c, folder); n != 1 {
+			t.Errorf("%s has %d messages, want 1", folder, n)
+		}
 	}
 }
 
