@@ -155,7 +155,8 @@ func (m *folderMerge) prepare(ctx context.Context, d *delivery) (err error) {
 		name += maildir.FlagsMark + flags
 	}
 	if d.dst.name = name; m.opt.DryRun {
-		return nil
+		_, err = m.from.digest(ctx, d.src.attr)
+		return err
 	}
 	if d.dir, err = m.resolve(ctx, d.dst.parent, true); err == nil {
 		d.staged, err = m.stage(ctx, d.src, d.dir)
