@@ -21,7 +21,7 @@ func (p *plan) apply(ctx context.Context) error {
 	dirs := p.newDirs()
 	if !p.DryRun {
 		if err := p.subscribe(ctx, dirs); err != nil {
-			return err
+			p.fail(p.target, err) // the mail does not depend on it
 		}
 		for _, d := range p.rights {
 			if err := p.copyRights(ctx, d); err != nil {
@@ -44,7 +44,7 @@ func (p *plan) apply(ctx context.Context) error {
 	}
 	for _, d := range p.dirs {
 		if err := p.ensure(ctx, d); err != nil {
-			p.result.Failed = append(p.result.Failed, Item{Folder: d.path, Path: d.path, Error: err.Error()})
+			p.fail(d.path, err)
 		}
 	}
 	if err := p.runBatch(ctx, batch); err != nil || p.DryRun {

@@ -41,7 +41,7 @@ func (p *plan) confirm(ctx context.Context) error {
 		return nil
 	}
 	if err := p.user.Recount(ctx, p.quotas, p.maildirAmount().Files); err != nil {
-		p.result.Failed = append(p.result.Failed, Item{Folder: p.target, Path: p.target, Error: fmt.Sprint("update Dovecot's quota: ", err)})
+		p.fail(p.target, fmt.Errorf("update Dovecot's quota: %w", err))
 	}
 	return nil
 }

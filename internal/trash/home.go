@@ -29,7 +29,7 @@ func (p *plan) planHome(ctx context.Context) (h homeSettings, err error) {
 	h.subscriptions = map[string]mailmerge.Subscriptions{}
 	for _, f := range p.tree.subscriptions {
 		if h.subscriptions[f.path()], err = p.earlierSubscriptions(ctx, f.path()); err != nil {
-			return h, err
+			p.fail(f.dir.path, err) // the mail does not depend on it
 		}
 	}
 	if p.snapshot == nil {

@@ -98,6 +98,10 @@ func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, erro
 
 func (r *restore) note(text string) { r.seq.Note(text) }
 
+func (r *restore) fail(dir string, cause error) {
+	r.result.Failed = append(r.result.Failed, Item{Folder: dir, Path: dir, Error: cause.Error()})
+}
+
 // fromTrash restores the entries of one volume. A refusal does not stop the other accounts.
 func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	top := t.top
@@ -131,7 +135,7 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	}
 	if err := p.run(ctx, doubt); mailmerge.IsRefusal(err) {
 		r.refused[top.path] = true
-		r.result.Failed = append(r.result.Failed, Item{Folder: top.path, Path: top.path, Error: err.Error()})
+		r.fail(top.path, err)
 		return nil
 	} else if err != nil {
 		return err
