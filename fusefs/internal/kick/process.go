@@ -91,8 +91,18 @@ func HasNamed(pid uint32, name string) bool {
 }
 
 // IsExitingDovecot reports whether the kernel is closing the files of a Dovecot process that has ended.
+//
+// execve closes files too. Some kernels then block reads of the process's stat and exe, so identify
+// would deadlock. Its status stays readable, and shows no memory only during an exit.
 func IsExitingDovecot(pid uint32) bool {
 	const exiting = 0x4 // PF_EXITING
+	proc, err := procfs.NewProc(int(pid))
+	if err != nil {
+		return false
+	}
+	if status, err := proc.NewStatus(); err != nil || status.VmSize > 0 {
+		return false
+	}
 	p := identify(pid)
 	return p != nil && p.Flags&exiting != 0
 }
