@@ -379,9 +379,9 @@ func (s *supervisor) receive(w *worker, stop <-chan struct{}, reloads <-chan rel
 // its disk exits without that, so release does nothing and returns false unless mayAbort is set.
 func (s *supervisor) release(mayAbort bool) bool {
 	switch {
+	case s.keeper.Unmounted(): // no request is pending; the worker is only slow to exit
 	case s.keeper.Resend():
 		s.refuse()
-	case s.keeper.Unmounted(): // no request is pending; the worker is only slow to exit
 	case !mayAbort:
 		return false
 	default:
