@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -108,9 +109,11 @@ func TestCommitsGoToWhomTheyNeed(t *testing.T) {
 		}
 	}
 	a, b := (leader.opt.ID+1)%3, (leader.opt.ID+2)%3
+	began := time.Now()
 	commit("both listen ")
-	if n := told[a].Load() + told[b].Load(); n > changes*3/2 {
-		t.Errorf("%d messages with entries for %d changes", n, changes)
+	batches := int64(time.Since(began) / (20 * time.Millisecond)) // the other follower gets one per replica.lazySync
+	if n := told[a].Load() + told[b].Load(); n > changes*5/4+batches {
+		t.Errorf("%d messages with entries for %d changes and %d batches", n, changes, batches)
 	}
 	for _, pair := range [][2]int{{a, b}, {b, a}} {
 		deaf.Store(int64(pair[0]))

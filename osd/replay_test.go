@@ -1,7 +1,9 @@
 package osd
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
@@ -35,5 +37,34 @@ func TestReplayToFullLeader(t *testing.T) {
 	f.noRoom.Store(0)
 	if err := <-found; err != nil {
 		t.Errorf("another host looks up the acknowledged file: %v", err)
+	}
+}
+
+// A leader that returns from a freeze does not know yet that it lacks its successor's changes.
+func TestIsolatedLeaderRefusesReplay(t *testing.T) {
+	t.Parallel()
+	f := newFabric(t, 3)
+	harness.Eventually(t, "three voters everywhere", f.whole)
+	f.makeVolumes(0, 1)
+	pg := f.m.Group(1)
+	old := f.leader(pg)
+	session := listen(t, old, 11).ctx(t)
+	if _, err := old.Apply(session, pg, objstore.Request{Session: 11, Seq: 1, Ack: 1}, create("first"), objstore.Committed); err != nil {
+		t.Fatal(err)
+	}
+	f.mu.Lock()
+	for i := range f.osds {
+		f.cut[[2]int{old.opt.ID, i}], f.cut[[2]int{i, old.opt.ID}] = true, true
+	}
+	f.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(session, time.Second)
+	defer cancel()
+	list := []objstore.Made{{Seq: 9, When: 1, Change: create("ninth")}}
+	err := old.ApplyMade(ctx, pg, objstore.Request{Session: 11, Ack: 9, Made: 1}, list, objstore.Ordered, func(out []objstore.Outcome) {
+		t.Errorf("the isolated leader reports the outcomes %+v", out)
+	})
+	if err == nil {
+		t.Error("the replay has succeeded")
 	}
 }

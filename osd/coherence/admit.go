@@ -154,6 +154,11 @@ func (g *Group) AdmitReplay(ctx context.Context, session uint64) error {
 	if err := g.sessions.Check(lease); err != nil {
 		return err
 	}
+	// The session may come from a later leader. It takes the outcomes of a replay as final, so they
+	// must not follow from an outdated state.
+	if err := g.replica.Confirm(ctx); err != nil {
+		return err
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.clients == nil { // only the leader knows whether a lease has expired
