@@ -2,12 +2,10 @@ package ship
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"pillarbox/internal/core/wait"
-	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
 
@@ -102,7 +100,7 @@ func findLost(ctx context.Context, store pool.Store, needed inventory) (string, 
 		return "", err
 	}
 	for name, size := range needed { // the listing may be stale
-		if err := store.Get(ctx, name, size-1, make([]byte, 1)); errors.Is(err, objstore.NotFound) || errors.Is(err, objstore.Corrupt) {
+		if err := store.Get(ctx, name, size-1, make([]byte, 1)); unreadable(err) {
 			return name, nil
 		} else if err != nil {
 			return "", err

@@ -29,6 +29,9 @@ func (s *Shipper) connect(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := unmarkMoved(ctx, s.opt.Store, s.opt.State.Epoch); err != nil {
+		return err
+	}
 	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
 	if s.copier == nil && s.opt.Chunks != nil && (s.copying() || err == nil && man.Copies != "") {
 		s.copier = &copier{src: s.opt.Chunks, store: s.opt.Store, sealer: s.sealer, log: s.log}

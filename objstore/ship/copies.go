@@ -2,7 +2,6 @@ package ship
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"time"
 
@@ -111,7 +110,7 @@ func (s *Shipper) advance(ctx context.Context, rec *record) error {
 	deltas := []volume.Delta{rec.delta}
 	for upTo := s.src.LoggedTo(); rec.to < upTo && rec.to-rec.from < maxAdvanceSize; {
 		more, to, err := s.src.ReadLog(rec.to, upTo, PartSize)
-		if errors.Is(err, objstore.NotFound) || errors.Is(err, objstore.Corrupt) || err == nil && to == rec.to {
+		if unreadable(err) || err == nil && to == rec.to {
 			break // the next record meets the gap
 		}
 		if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -78,7 +77,7 @@ func (s *sealer) hasCopy(ctx context.Context, store pool.Store, id objstore.Chun
 		have, err = s.parseCopyHead(id, head)
 	}
 	switch {
-	case errors.Is(err, objstore.NotFound) || errors.Is(err, objstore.Corrupt):
+	case unreadable(err):
 		return false, nil
 	case err != nil:
 		return false, fmt.Errorf("read object %s: %w", copyName(id), err)

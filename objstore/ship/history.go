@@ -214,7 +214,7 @@ func (s *Shipper) remove(ctx context.Context, span Span, forks []Fork) error {
 		if err == nil {
 			rec, err = parseRunObject(b, true)
 		}
-		if errors.Is(err, objstore.NotFound) || errors.Is(err, objstore.Corrupt) {
+		if unreadable(err) {
 			continue // already deleted, or its chunks become orphans
 		}
 		if err != nil {

@@ -100,19 +100,21 @@ func (bs *Backups) replaced(ctx context.Context, times []time.Time, old int, isL
 	return expired, kept, nil
 }
 
-// readBackSince reads the objects that a backup has added to an earlier one, and returns the damaged ones.
-func (bs *Backups) readBackSince(ctx context.Context, earlier, t time.Time) (damaged []string, _ error) {
+// readBackSince reads the objects that some backups have added to an earlier one, and returns the
+// damaged ones. It skips those in read, and adds the others to it.
+func (bs *Backups) readBackSince(ctx context.Context, earlier time.Time, later []time.Time, read map[string]bool) (damaged []string, _ error) {
 	added := map[string]bool{}
-	for _, of := range []time.Time{t, earlier} {
+	for _, of := range append(slices.Clone(later), earlier) {
 		b, err := bs.Get(ctx, of)
 		if err == nil {
-			_, err = bs.EachObject(ctx, b, func(name string, _ int64) { added[name] = of.Equal(t) })
+			_, err = bs.EachObject(ctx, b, func(name string, _ int64) { added[name] = !of.Equal(earlier) })
 		}
 		if err != nil && !errors.Is(err, objstore.Corrupt) { // see gapsOf
 			return nil, err
 		}
 	}
-	maps.DeleteFunc(added, func(_ string, only bool) bool { return !only })
+	maps.DeleteFunc(added, func(name string, isNew bool) bool { return !isNew || read[name] })
+	maps.Copy(read, added)
 	damaged, _, err := bs.ReadBack(ctx, slices.Sorted(maps.Keys(added)))
 	return damaged, err
 }

@@ -103,18 +103,24 @@ func TestUnreadableManifestKeepsLastCopy(t *testing.T) {
 	})
 }
 
-func TestPruneReadsTheReplacingBackup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newBackupBench(t)
-		id := b.add()
-		for range 3 {
-			id = b.rewrite(id)
-			b.backUp()
-			time.Sleep(time.Minute)
-		}
-		must(t, b.opt.Store.Put(t.Context(), bodyName(id, uint32(len(b.chunks[id]))), b.chunks[id]))
-		if p, err := b.open().Prune(t.Context(), time.Second, "test"); !errors.Is(err, objstore.Corrupt) || p.Backups != 1 || p.LastCopies != 1 {
-			t.Errorf("pruned %+v, %v", p, err)
-		}
-	})
+func TestPruneReadsTheReplacingBackups(t *testing.T) {
+	const backups = 4
+	for damaged := 1; damaged < backups; damaged++ {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBackupBench(t)
+			id := b.add()
+			for i := range backups {
+				id = b.rewrite(id)
+				b.backUp()
+				time.Sleep(time.Minute)
+				if i >= backups-damaged {
+					must(t, b.opt.Store.Put(t.Context(), bodyName(id, uint32(len(b.chunks[id]))), b.chunks[id]))
+				}
+			}
+			p, err := b.open().Prune(t.Context(), time.Second, "test")
+			if !errors.Is(err, objstore.Corrupt) || p.Backups != backups-1-damaged || p.LastCopies != damaged {
+				t.Errorf("with the last %d backups damaged: pruned %+v, %v", damaged, p, err)
+			}
+		})
+	}
 }

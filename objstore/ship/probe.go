@@ -33,33 +33,6 @@ func AnswerProbes(ctx context.Context, store pool.Store, log *slog.Logger) {
 	}
 }
 
-func movedName(epoch uint32) string { return fmt.Sprintf(Prefix+"%08x/moved", epoch) }
-
-// MarkMoved records in a pool, if it has a log, that its store now ships elsewhere. That store still
-// has bodies here, but would not notice a takeover.
-func MarkMoved(ctx context.Context, store pool.Store) error {
-	epoch, _, err := newestMark(ctx, store)
-	if err != nil || epoch == 0 {
-		return err
-	}
-	return store.Put(ctx, movedName(epoch), []byte{probeAnswered})
-}
-
-// HasMoved reports whether MarkMoved has marked the pool's log.
-func HasMoved(ctx context.Context, store pool.Store) (bool, error) {
-	epoch, _, err := newestMark(ctx, store)
-	if err != nil || epoch == 0 {
-		return false, err
-	}
-	if err = store.Get(ctx, movedName(epoch), 0, []byte{0}); errors.Is(err, objstore.NotFound) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// HasMoved reports whether the store now ships to another pool.
-func (f *Found) HasMoved(ctx context.Context) (bool, error) { return HasMoved(ctx, f.store) }
-
 // AnswerProbe tells a waiting restore that a store is running. A store must also respond while
 // its shipping is stopped, because it still needs its bodies.
 func AnswerProbe(ctx context.Context, store pool.Store, log *slog.Logger) {

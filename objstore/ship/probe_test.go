@@ -43,6 +43,13 @@ func TestProbeFindsRunningOwner(t *testing.T) {
 			}
 			must(t, MarkMoved(ctx, b.store))
 		}
+		s = b.start(func(o *Options) { o.Every = time.Second })
+		b.src.change()
+		b.settle(s)
+		must(t, s.Close())
+		if moved, err := find().HasMoved(ctx); err != nil || moved {
+			t.Errorf("after the shipper's return, moved is %v, %v", moved, err)
+		}
 
 		_, err := find().ClaimForCluster(ctx, t.TempDir(), "cloud", "fsid")
 		must(t, err)

@@ -68,8 +68,7 @@ func expiredBackups(times []time.Time, now time.Time, retention time.Duration) (
 // BackupOptions.
 //
 // Prune lists the whole location, and reads the objects that replace the expired backups.
-// If the newest backup lacks objects, it then
-// requests a repair and fails with ErrIncomplete.
+// If the newest backup lacks objects, it then requests a repair and fails with ErrIncomplete.
 func (bs *Backups) Prune(ctx context.Context, retention time.Duration, writer string) (Pruned, error) {
 	return bs.prune(ctx, retention, writer, true)
 }
@@ -91,22 +90,14 @@ func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer st
 			return err
 		}
 		old, held := expiredBackups(times, time.Now(), retention)
-		var damaged []string
-		if sweep && old > 0 {
-			if damaged, err = bs.readBackSince(ctx, times[0], times[old]); err != nil {
-				return err
-			}
-			for _, name := range damaged {
-				todo.damaged[name] = true
-			}
-		}
 		var plan prunePlan
+		readBack := sweep
 		if sweep = sweep || todo.sweep || len(todo.repairs) > 0; !sweep {
 			plan, err = bs.planExpiry(ctx, times, old)
 			sweep = err != nil // it needs neither the expired backups nor free space
 		}
 		if sweep {
-			if plan, err = bs.planSweep(ctx, times, old, todo); err != nil {
+			if plan, err = bs.planSweep(ctx, times, old, todo, readBack); err != nil {
 				return err
 			}
 		}
@@ -117,7 +108,7 @@ func (bs *Backups) prune(ctx context.Context, retention time.Duration, writer st
 			return err
 		}
 		p.Backups, p.Held, p.LastCopies = plan.expired, held, old-plan.expired
-		return cmp.Or(bs.reportMissing(ctx, plan.missing), bs.reportDamaged(ctx, damaged))
+		return cmp.Or(bs.reportMissing(ctx, plan.missing), bs.reportDamaged(ctx, plan.damaged))
 	})
 	return p, err
 }
@@ -127,6 +118,7 @@ type prunePlan struct {
 	expired int // backups
 	unused  inventory
 	missing []string // the newest backup needs these objects, and the listing lacks them
+	damaged []string // found by reading
 }
 
 // planExpiry does not list the location, and so trusts that it has lost nothing.
@@ -142,8 +134,8 @@ func (bs *Backups) planExpiry(ctx context.Context, times []time.Time, old int) (
 	return prunePlan{expired: len(expired), unused: unused}, err
 }
 
-// planSweep lists the location.
-func (bs *Backups) planSweep(ctx context.Context, times []time.Time, old int, todo *todo) (prunePlan, error) {
+// planSweep lists the location. With readBack, it also reads each backup that replaces another.
+func (bs *Backups) planSweep(ctx context.Context, times []time.Time, old int, todo *todo, readBack bool) (prunePlan, error) {
 	all, err := listObjects(ctx, bs.store)
 	if err != nil {
 		return prunePlan{}, err
@@ -151,10 +143,24 @@ func (bs *Backups) planSweep(ctx context.Context, times []time.Time, old int, to
 	if !slices.EqualFunc(all.times(), slices.SortedFunc(slices.Values(times), time.Time.Compare), time.Time.Equal) {
 		return prunePlan{}, fmt.Errorf("nothing was pruned, because two listings of the backups differ; try again: %w", objstore.Unavailable)
 	}
-	expired, kept, err := bs.replaced(ctx, times, old, func(name string) bool {
+	isLost := func(name string) bool {
 		_, listed := all[name]
 		return !listed || todo.damaged[name] || todo.unreadable
-	})
+	}
+	var damaged []string
+	read := map[string]bool{}
+	expired, kept, err := bs.replaced(ctx, times, old, isLost)
+	for err == nil && readBack && len(expired) > 0 {
+		var found []string
+		replacing := kept[:old+1-len(expired)]
+		if found, err = bs.readBackSince(ctx, expired[0], replacing, read); err != nil || len(found) == 0 {
+			break
+		}
+		for _, name := range found {
+			damaged, todo.damaged[name] = append(damaged, name), true
+		}
+		expired, kept, err = bs.replaced(ctx, times, old, isLost)
+	}
 	if err != nil {
 		return prunePlan{}, err
 	}
@@ -162,7 +168,7 @@ func (bs *Backups) planSweep(ctx context.Context, times []time.Time, old int, to
 	if err != nil && len(missing) > 0 { // an index of the newest backup, perhaps
 		err = errors.Join(err, bs.RequestRepair(ctx, nil))
 	}
-	return prunePlan{len(expired), all, missing}, err
+	return prunePlan{len(expired), all, missing, damaged}, err
 }
 
 // visitKept visits the objects of a backup that stays.

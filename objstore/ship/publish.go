@@ -96,7 +96,8 @@ func (s *Shipper) refresh(ctx context.Context) error {
 		return err
 	}
 	m := *s.man
-	if current := s.running() && m.Open.Number == s.run.Number; current && (s.manLost || m.outdated(s.cutoff())) {
+	namesCurrentRun := s.running() && m.Open.Number == s.run.Number
+	if namesCurrentRun && (s.manLost || m.outdated(s.cutoff())) {
 		if s.manLost {
 			s.log.Warn("the manifest in the external pool is missing or damaged; writing it again")
 		}

@@ -259,7 +259,7 @@ func (f *Found) TakeOver(ctx context.Context, st *State, from uint64, about json
 	if err := f.sealer.putManifest(ctx, f.store, st.Epoch, m); err != nil {
 		return err
 	}
-	st.Pos = Position{Run: 1, Seq: 1, To: from, Before: make([]byte, saltSize)}
+	st.Published, st.Pos = true, Position{Run: 1, Seq: 1, To: from, Before: make([]byte, saltSize)}
 	return st.Save()
 }
 

@@ -3,6 +3,8 @@ package ship
 import (
 	"context"
 	"maps"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -69,4 +71,19 @@ func TestOnlyRunningShipperReplacesManifest(t *testing.T) {
 		}
 		_ = s.Close() // it has not shipped
 	})
+}
+
+func TestOlderStateMayHaveManifest(t *testing.T) {
+	for fields, want := range map[string]bool{`"runs":0`: false, `"runs":1`: true, `"runs":1,"published":false`: false} {
+		dir := t.TempDir()
+		must(t, os.WriteFile(filepath.Join(dir, StateFile), []byte(`{"format":1,"epoch":1,"id":"a",`+fields+`}`), 0o600))
+		for range 2 {
+			st, err := LoadState(dir)
+			must(t, err)
+			if st.Published != want {
+				t.Errorf("with %s, published is %v", fields, st.Published)
+			}
+			must(t, st.Save())
+		}
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"os"
 	"path"
 	"path/filepath"
@@ -83,7 +82,7 @@ func (w *partWriter) findParts(ctx context.Context) (*adoption, error) {
 		if err == nil { // it may be truncated
 			err = s.opt.Store.Get(ctx, partName(s.opt.State.Epoch, n.Number, n.Index), int64(n.Size-1), make([]byte, 1))
 		}
-		if errors.Is(err, objstore.NotFound) || errors.Is(err, objstore.Corrupt) {
+		if unreadable(err) {
 			return none, nil
 		} else if err != nil || !bytes.HasSuffix(head, n.Salt) {
 			return none, err

@@ -69,7 +69,7 @@ func (s *Shipper) write(ctx context.Context, p *pending) error {
 // outside; none if nothing was logged.
 func (s *Shipper) next(ctx context.Context, upTo uint64) error {
 	deltas, to, err := s.src.ReadLog(s.pos, upTo, PartSize)
-	if errors.Is(err, objstore.NotFound) || errors.Is(err, objstore.Corrupt) {
+	if unreadable(err) {
 		return fmt.Errorf("%w: %w", errLogGap, err)
 	}
 	if err != nil || to == s.pos {

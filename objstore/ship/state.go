@@ -32,7 +32,7 @@ type State struct {
 
 	CopyBodies bool `json:"copy_bodies,omitempty"` // the chunks of OSD pools are shipped too
 
-	Published bool `json:"published,omitempty"` // the epoch has had a manifest
+	Published bool `json:"published"` // the epoch has had a manifest
 
 	Forked bool `json:"forked,omitempty"` // see ErrAhead
 
@@ -71,13 +71,14 @@ func LoadState(dir string) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the state of shipping: %w", err)
 	}
-	s := &State{dir: dir}
+	s := &State{dir: dir, Published: true} // an older release does not record that, so any run may have had a manifest
 	if err := durable.UnmarshalJSON(b, s); err != nil || s.Epoch == 0 || s.ID == "" {
 		return nil, fmt.Errorf("%s is damaged: %w", filepath.Join(dir, StateFile), errors.Join(objstore.Corrupt, err))
 	}
 	if s.Format > copyFormat {
 		return nil, fmt.Errorf("%s has format %d, this program knows %d: %w", filepath.Join(dir, StateFile), s.Format, copyFormat, objstore.Unsupported)
 	}
+	s.Published = s.Published && s.Runs > 0
 	if b, err = os.ReadFile(filepath.Join(dir, PosFile)); err == nil {
 		if durable.UnmarshalJSON(b, &s.Pos) != nil || len(s.Pos.Before) != saltSize {
 			s.Pos = Position{} // a power cut may have taken it

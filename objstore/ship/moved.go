@@ -1,0 +1,56 @@
+package ship
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"pillarbox/objstore"
+	"pillarbox/objstore/pool"
+)
+
+// The values of the object that movedName names.
+const (
+	movedAway = '!'
+	movedBack = '-'
+)
+
+func movedName(epoch uint32) string { return fmt.Sprintf(Prefix+"%08x/moved", epoch) }
+
+// MarkMoved records in a pool, if it has a log, that its store now ships elsewhere. That store still
+// has bodies here, but would not notice a takeover. The mark ends when a shipper continues the log.
+func MarkMoved(ctx context.Context, store pool.Store) error {
+	epoch, _, err := newestMark(ctx, store)
+	if err != nil || epoch == 0 {
+		return err
+	}
+	return store.Put(ctx, movedName(epoch), []byte{movedAway})
+}
+
+// HasMoved reports whether MarkMoved has marked the pool's log.
+func HasMoved(ctx context.Context, store pool.Store) (bool, error) {
+	epoch, _, err := newestMark(ctx, store)
+	if err != nil || epoch == 0 {
+		return false, err
+	}
+	return isMoved(ctx, store, epoch)
+}
+
+// HasMoved reports whether the store now ships to another pool.
+func (f *Found) HasMoved(ctx context.Context) (bool, error) { return HasMoved(ctx, f.store) }
+
+func isMoved(ctx context.Context, store pool.Store, epoch uint32) (bool, error) {
+	state := []byte{0}
+	err := store.Get(ctx, movedName(epoch), 0, state)
+	if errors.Is(err, objstore.NotFound) {
+		return false, nil
+	}
+	return err == nil && state[0] != movedBack, err
+}
+
+func unmarkMoved(ctx context.Context, store pool.Store, epoch uint32) error {
+	if moved, err := isMoved(ctx, store, epoch); !moved {
+		return err
+	}
+	return store.Put(ctx, movedName(epoch), []byte{movedBack})
+}
