@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -44,11 +42,7 @@ func confirmRepair(c *cli.Context) error {
 	if !term.IsTerminal(int(os.Stdin.Fd())) {
 		return usageError("nothing has changed; confirm with --yes, or run the command on a terminal")
 	}
-	_, _ = io.WriteString(c.App.ErrWriter, "Apply these changes? [y/N] ")
-	if line, _ := bufio.NewReader(os.Stdin).ReadString('\n'); !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))) {
-		return failure(exitFailure, "not confirmed; nothing has changed")
-	}
-	return nil
+	return askYesNo(c.App.ErrWriter, "Apply these changes?")
 }
 
 func repairText(repair *doctor.Repair) string {

@@ -164,7 +164,7 @@ func confirmTakeOver(c *cli.Context, opt restore.Options) error {
 	if err != nil {
 		return warnAndAsk(c, restore.TakeOverWarning, true)
 	}
-	return errors.Join(warn(tty, restore.TakeOverWarning), askToContinue(tty), tty.Close())
+	return errors.Join(warn(tty, restore.TakeOverWarning), askYesNo(tty, "Continue?"), tty.Close())
 }
 
 // rebuiltError fails a restore that lacks something, and a dry run that could not check everything.

@@ -177,11 +177,11 @@ func warnAndAsk(c *cli.Context, warning string, ask bool) error {
 	if err := warn(c.App.ErrWriter, warning); err != nil || !ask || !attended(c) {
 		return err
 	}
-	return askToContinue(c.App.ErrWriter)
+	return askYesNo(c.App.ErrWriter, "Continue?")
 }
 
-func askToContinue(w io.Writer) error {
-	_, _ = fmt.Fprint(w, "Continue? [y/N] ")
+func askYesNo(w io.Writer, question string) error {
+	_, _ = fmt.Fprint(w, question, " [y/N] ")
 	line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
 	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
 		return failure(exitFailure, "not confirmed; nothing has changed")
