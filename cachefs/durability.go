@@ -80,6 +80,20 @@ func (l *nameLevels) ofRename(ctx context.Context, c objstore.Rename) (objstore.
 	return objstore.Committed, ignoreGone(err)
 }
 
+// flushRenamed stores a file's buffered writes before its rename, as ext4 does. Dovecot replaces the
+// file with mail_crypt's keys in this way, and neither syncs nor closes it until the session ends.
+func flushRenamed(ctx context.Context, fs *FS, c objstore.Change) error {
+	rename, ok := c.(objstore.Rename)
+	if !ok {
+		return nil
+	}
+	source, err := fs.store.Lookup(ctx, rename.OldParent, rename.OldName)
+	if f := fs.table.get(source.Ino); err == nil && f != nil && f.isDirty() {
+		return f.flush(ctx, fs.promise())
+	}
+	return nil // the rename reports an unusable name
+}
+
 // deliveryMost is the longest time from writing a message to the link that delivers it.
 const deliveryMost = 10 * time.Minute
 

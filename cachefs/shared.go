@@ -132,7 +132,7 @@ func (s *shared) setDirty(f *file, yes bool) {
 // has it open: he tells nobody of it before that is done, and others would wait for him with the directory locked.
 func (fs *FS) order(ctx context.Context, c objstore.Change) error {
 	if fs.shared.kernel() == nil {
-		return nil
+		return flushRenamed(ctx, fs, c)
 	}
 	fs.shared.mu.Lock()
 	files := slices.Collect(maps.Keys(fs.shared.dirty[c.Volume()]))

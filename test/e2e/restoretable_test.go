@@ -152,9 +152,7 @@ func (c *tableCell) run() {
 			c.add(folder, folder+"2")
 		}
 	}
-	// Dovecot neither syncs nor closes its file of new keys, so no source has them before the session ends.
-	ok(t, "LOGOUT", c.session.Logout().Wait())
-	c.want, c.session = c.view(), c.dovecot.login(t, c.user, nil)
+	c.want = c.view()
 	argv := slices.Concat(c.program, c.protect(), []string{"--dovecot-conf", c.dovecot.conf, c.home})
 	if c.layout.name == "nested" && !exists(c.home+"/Maildir/Work/Old") {
 		t.Fatal("Dovecot does not nest the folders")
