@@ -7,12 +7,14 @@ package mailmerge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/filecopy"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
@@ -85,13 +87,12 @@ func (f *Folder) Add(ctx context.Context, renumber []string, create func()) erro
 		create()
 		return f.requestRecount(ctx)
 	}
-	lines := func(old string) string { return maildir.NewUIDs(old, slices.Sorted(slices.Values(renumber))) }
 	if err := wait.Sleep(ctx, max(0, time.Until(f.nextLock))); err != nil {
 		return err
 	}
 	err = f.to.WithLock(ctx, f.file(maildir.UIDListLock), func() error {
 		defer func(locked time.Time) { f.nextLock = time.Now().Add(time.Since(locked)) }(time.Now())
-		if err := f.to.Append(ctx, f.file(maildir.UIDListFile), maxUIDList, lines); err != nil {
+		if err := f.assignUIDs(ctx, *list, renumber); err != nil {
 			return fmt.Errorf("assign new UIDs: %w", err)
 		}
 		create()
@@ -101,6 +102,21 @@ func (f *Folder) Add(ctx context.Context, renumber []string, create func()) erro
 		return err
 	}
 	return f.requestRecount(ctx)
+}
+
+// assignUIDs replaces the list. If a session finds a known name in appended lines, it reads the
+// list again and skips that line, which hides the message.
+func (f *Folder) assignUIDs(ctx context.Context, list objstore.Attr, names []string) error {
+	old, err := f.to.Read(ctx, f.file(maildir.UIDListFile), maxUIDList)
+	if err != nil && !errors.Is(err, filecopy.ErrDamaged) { // Dovecot has to create a damaged list again
+		return err
+	}
+	lines := maildir.NewUIDs(old, slices.Sorted(slices.Values(names)))
+	if lines == "" {
+		return nil
+	}
+	like := objstore.Attr{Mode: list.Mode, Uid: list.Uid, Gid: list.Gid, Mtime: time.Now().UnixNano()}
+	return f.to.Replace(ctx, f.file(maildir.UIDListFile), maildir.UIDListFile+".tmp", old+lines, like)
 }
 
 // requestRecount makes a mail server recount the Maildir that holds the folder. Servers differ in

@@ -70,6 +70,7 @@ func (u layoutUser) restoresMaildir(t *testing.T) {
 		ok(t, "UNSELECT", session.Unselect().Wait())
 	}
 	u.wantTen(t, folder, "an expunge", "Tax")
+	cleanLog(t, u.log, nil, "retrying by re-reading", "Expunged message reappeared") // either can hide a message
 
 	ok(t, "DELETE", c.Delete(folder).Wait())
 	harness.Run(t, "trash", "restore", u.home)
