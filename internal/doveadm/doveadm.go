@@ -64,6 +64,20 @@ func (d Runner) Run(ctx context.Context, command string, args ...string) (rows [
 	return rows, nil
 }
 
+// Status returns some fields of every folder that can hold mail. It names each folder, because with a
+// namespace prefix and ACLs, the pattern * matches none in Dovecot 2.3.
+func (d Runner) Status(ctx context.Context, fields string) ([]Row, error) {
+	folders, err := d.Run(ctx, "mailbox list")
+	if len(folders) == 0 {
+		return nil, err
+	}
+	args := []string{fields}
+	for _, f := range folders {
+		args = append(args, f.Folder)
+	}
+	return d.Run(ctx, "mailbox status", args...)
+}
+
 func (d Runner) run(ctx context.Context, out io.Writer, format, command string, args ...string) error {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "doveadm", slices.Concat(d.options, []string{"-f", format}, strings.Fields(command), d.user, []string{"--"}, args)...)
