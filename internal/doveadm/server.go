@@ -41,9 +41,15 @@ type Server struct {
 	globalKeys bool // of mail_crypt
 }
 
+// Runs reports whether Dovecot can be asked.
+func (s *Server) Runs(ctx context.Context) bool {
+	s.once.Do(func() { s.err = s.find(ctx) })
+	return s.err == nil
+}
+
 // User finds the user whose inbox is in an account. It creates nothing.
 func (s *Server) User(ctx context.Context, account string) (*User, error) {
-	if s.once.Do(func() { s.err = s.find(ctx) }); s.err != nil {
+	if !s.Runs(ctx) {
 		return nil, s.err
 	}
 	d, err := Live(ctx, s.Conf, account, account)

@@ -38,6 +38,15 @@ func CheckRoom(name string, u quota.Usage, need quota.Amount) error {
 	return nil
 }
 
+// checkSpace is CheckRoom for the store's disks. A full store defers the mail of all users.
+func checkSpace(s objstore.StatFS, need quota.Amount) error {
+	if room := usable(s.Total, s.Total-min(s.Avail, s.Total)); need.Bytes > room {
+		return fmt.Errorf("the restore needs %s, but the store's disks can take only %s and still accept new mail; add space, or restore less",
+			humanize.IBytes(need.Bytes), humanize.IBytes(room))
+	}
+	return nil
+}
+
 // domainOf returns the directory above an account and its hashed levels.
 func domainOf(account string) string {
 	dir := path.Dir(account)

@@ -3,7 +3,9 @@ package mailmerge
 import (
 	"context"
 	"errors"
+	"fmt"
 
+	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
@@ -24,6 +26,7 @@ type Account struct {
 	Path   string
 	Doubt  error // why the mail may belong to another person
 	Quotas func(context.Context) (quota.Status, error)
+	Space  func(context.Context) (objstore.StatFS, error) // nil if the plan takes none of the store's disk space
 }
 
 // refusal is the error of a plan that has written nothing.
@@ -62,6 +65,15 @@ func (s *Sequence) check(ctx context.Context, a Account, p Plan) error {
 	}
 	if p.Check != nil {
 		if err := p.Check(ctx); err != nil {
+			return err
+		}
+	}
+	if a.Space != nil {
+		space, err := a.Space(ctx)
+		if err != nil {
+			return fmt.Errorf("read the store's free space: %w", err)
+		}
+		if err := checkSpace(space, p.Need); err != nil {
 			return err
 		}
 	}

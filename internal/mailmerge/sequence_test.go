@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
@@ -25,6 +26,19 @@ func TestPlansShareTheDomainsQuota(t *testing.T) {
 		plan := Plan{Need: quota.Amount{Bytes: step.bytes}, Apply: func(context.Context) error { applied = true; return nil }}
 		if err := s.Run(t.Context(), Account{Path: step.account, Quotas: quotas}, plan); applied != step.fits || IsRefusal(err) == step.fits {
 			t.Errorf("%+v: applied %v: %v", step, applied, err)
+		}
+	}
+}
+
+func TestPlanLeavesDiskSpace(t *testing.T) {
+	a := Account{
+		Quotas: func(context.Context) (quota.Status, error) { return quota.Status{}, nil },
+		Space:  func(context.Context) (objstore.StatFS, error) { return objstore.StatFS{Total: 1000, Avail: 300}, nil },
+	}
+	for bytes, fits := range map[uint64]bool{250: true, 251: false} {
+		plan := Plan{Need: quota.Amount{Bytes: bytes}, Apply: func(context.Context) error { return nil }}
+		if err := new(Sequence).Run(t.Context(), a, plan); IsRefusal(err) == fits {
+			t.Errorf("%d bytes: %v", bytes, err)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -50,7 +51,27 @@ func (c *Comparison) Whole() (size quota.Amount, mail []string) {
 	for _, amount := range c.tree.amounts {
 		size.Add(amount)
 	}
-	return size, c.tree.mail
+	for _, f := range c.tree.mail {
+		mail = append(mail, f.path())
+	}
+	return size, mail
+}
+
+// DamagedMail reads the mail of the whole account, and returns the paths of the files that lack data.
+func (c *Comparison) DamagedMail(ctx context.Context) (damaged []string, _ error) {
+	s := c.tree.from
+	if err := s.Fetch(ctx, bodiesOf(&tree{files: c.tree.mail})); err != nil {
+		return nil, err
+	}
+	for _, f := range c.tree.mail {
+		err := (&Mount{snapshot: s}).read(ctx, io.Discard, f, f.Attr.Size)
+		if _, lacks := s.damaged.Load(f.Ino); lacks {
+			damaged = append(damaged, f.path())
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return damaged, nil
 }
 
 // ErrNotInSnapshot means that a snapshot lacks the path under any spelling.

@@ -45,3 +45,23 @@ func (p *plan) confirm(ctx context.Context) error {
 	}
 	return nil
 }
+
+func (r *restore) finish(ctx context.Context, account string) error {
+	failed, err := r.seq.Finish(ctx, account)
+	for _, path := range slices.Sorted(maps.Keys(failed)) {
+		r.fail(path, failed[path])
+	}
+	return err
+}
+
+// finishAll reaches the accounts whose entries an earlier restore has taken.
+func (r *restore) finishAll(ctx context.Context) error {
+	if r.DryRun || !r.seq.dovecot.Runs(ctx) {
+		return nil
+	}
+	_, accounts, err := r.rootTree(ctx)
+	for _, a := range accounts {
+		err = errors.Join(err, r.finish(ctx, r.To.Account(a.top.path)))
+	}
+	return err
+}

@@ -56,8 +56,8 @@ func (f Folder) WithTree() (Folder, error) {
 	return f, nil
 }
 
-// account returns the account that receives the messages of another.
-func (f Folder) account(source string) string {
+// Account returns the account that receives the messages of another.
+func (f Folder) Account(source string) string {
 	for dir := f.path; len(dir) > 1; dir = filepath.Dir(dir) {
 		if ino, _, err := lstat(dir); err == nil && ino.IsVolumeRoot() {
 			return dir

@@ -55,7 +55,7 @@ type plan struct {
 // newPlan changes nothing. Files and dirs are the selected ones.
 func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*directory) (*plan, error) {
 	r.folders, r.claimed, r.made, r.account = map[string]*folder{}, map[string]bool{}, map[string]bool{}, t.top
-	p := &plan{restore: r, tree: t, target: r.To.account(t.top.path)}
+	p := &plan{restore: r, tree: t, target: r.To.Account(t.top.path)}
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.total += int64(len(files))
 	imported, err := r.importedAgain(ctx, files)

@@ -82,6 +82,9 @@ func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, erro
 		return r.result, err
 	}
 	err := m.eachSelectedTree(ctx, func(t *tree) error { return r.fromTrash(ctx, t) })
+	if err == nil {
+		err = r.finishAll(ctx)
+	}
 	if len(r.result.Restored)+len(r.result.Failed) == 0 && m.hasMdbox() {
 		r.note(noteMdbox)
 	}
@@ -140,5 +143,5 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	} else if err != nil {
 		return err
 	}
-	return p.restoreHome(ctx, home)
+	return errors.Join(r.finish(ctx, p.target), p.restoreHome(ctx, home))
 }

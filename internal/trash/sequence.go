@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/doveadm"
@@ -21,15 +24,22 @@ const noteOldMount = "the mount runs an older release, so quotas were neither ch
 type Sequence struct {
 	Confirmed int      // the messages and mdbox files that Dovecot has read
 	Notes     []string // for the admin
+	// NeedsSpace means that the copies go to the store's disks, and free nothing there.
+	NeedsSpace bool
 
-	mount   *Mount
-	steps   mailmerge.Sequence
-	dovecot doveadm.Server
+	mount    *Mount
+	steps    mailmerge.Sequence
+	dovecot  doveadm.Server
+	began    time.Time
+	accounts map[string]confirmation // by path
 }
 
 // NewSequence begins a restore. An empty dovecotConf selects Dovecot's default.
 func (m *Mount) NewSequence(dryRun bool, dovecotConf string) *Sequence {
-	return &Sequence{mount: m, steps: mailmerge.Sequence{DryRun: dryRun}, dovecot: doveadm.Server{Conf: dovecotConf}}
+	return &Sequence{
+		mount: m, steps: mailmerge.Sequence{DryRun: dryRun}, dovecot: doveadm.Server{Conf: dovecotConf},
+		began: time.Now(), accounts: map[string]confirmation{},
+	}
 }
 
 // Note adds a text to Notes, once.
@@ -41,14 +51,32 @@ func (s *Sequence) Note(text string) {
 
 // Run checks, applies and confirms a plan. Doubt is the result of CheckOwner.
 func (s *Sequence) Run(ctx context.Context, account string, doubt error, p mailmerge.Plan) error {
-	return s.steps.Run(ctx, mailmerge.Account{Path: account, Doubt: doubt, Quotas: func(ctx context.Context) (quota.Status, error) {
+	if apply := p.Apply; !s.steps.DryRun && p.Need != (quota.Amount{}) {
+		p.Apply = func(ctx context.Context) error {
+			if err := s.markBeforeApply(ctx, account); err != nil {
+				return err
+			}
+			return apply(ctx)
+		}
+	}
+	a := mailmerge.Account{Path: account, Doubt: doubt, Quotas: func(ctx context.Context) (quota.Status, error) {
 		ino, _, err := lstat(nearestExisting(account))
 		if err != nil {
 			return quota.Status{}, err
 		}
 		q, err := s.quotas(ctx, ino)
 		return q.Status, err
-	}}, p)
+	}}
+	if s.NeedsSpace {
+		a.Space = s.space
+	}
+	return s.steps.Run(ctx, a, p)
+}
+
+func (s *Sequence) space(context.Context) (objstore.StatFS, error) {
+	var st unix.Statfs_t
+	err := unix.Fstatfs(int(s.mount.top.Fd()), &st)
+	return objstore.StatFS{Total: st.Blocks * uint64(st.Bsize), Avail: st.Bavail * uint64(st.Bsize)}, err
 }
 
 func (s *Sequence) quotas(ctx context.Context, dir objstore.Ino) (Quotas, error) {
@@ -83,7 +111,9 @@ func (s *Sequence) DovecotQuotas(ctx context.Context, user doveadm.Runner) dovea
 func (s *Sequence) Confirm(ctx context.Context, account string, files []string) map[string]error {
 	v := s.dovecot.Confirm(ctx, account, files)
 	s.Confirmed += v.Confirmed
-	s.Note(v.Note)
+	if s.Note(v.Note); len(v.Failed) > 0 {
+		s.Unconfirmed(account)
+	}
 	return v.Failed
 }
 

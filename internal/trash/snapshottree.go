@@ -25,7 +25,7 @@ type snapshotTree struct {
 	dboxes   []Dbox
 	maildirs int
 	amounts  map[objstore.Ino]quota.Amount // of all files
-	mail     []string                      // the paths of all files that hold mail
+	mail     []*file                       // all files that hold mail
 
 	live    map[objstore.Ino]*directory // the directories that the account has now
 	renamed map[string]string           // the present paths of folders
@@ -147,7 +147,7 @@ func (t *snapshotTree) record(f *file) {
 		t.amounts[f.Ino] = mailmerge.AmountOf(f.Attr)
 	}
 	if f.holdsMail() {
-		t.mail = append(t.mail, f.path())
+		t.mail = append(t.mail, f)
 	}
 }
 

@@ -81,6 +81,14 @@ func TestRestoreKeepsRights(t *testing.T) {
 	}
 }
 
+func TestSkipUIDsWithPrefixAndRights(t *testing.T) {
+	harness.Long(t)
+	u := newLayoutUser(t, newBackedUpSite(t).site, "mail_plugins = quota acl\nplugin {\nacl = vfile\n}\nmail_location = mdbox:~/mdbox\n"+
+		"namespace inbox {\ninbox = yes\nseparator = .\nprefix = INBOX.\n}")
+	fillFolder(t, u.login(t, u.name, nil), "INBOX.Level.Work")
+	wantOutput(t, false, "skipped UIDs in 2 folders", "skip-uids", "--dovecot-conf", u.conf, u.home)
+}
+
 func TestRestoreAsksDovecot(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
 	u := newLayoutUser(t, s.site, "plugin {\nquota_rule = *:storage=300K\n}")
@@ -96,6 +104,12 @@ func TestRestoreAsksDovecot(t *testing.T) {
 	closed := write(t, inboxFile(u.home, 0), "Subject: only for root\n\n", 0o600)
 	ok(t, "removing a message", os.Remove(closed))
 	wantOutput(t, true, "Dovecot cannot fetch it", "trash", "restore", conf, closed)
+	s.refuseBoth(t, "Dovecot cannot fetch it", conf, u.home+"/Maildir/Old") // although nothing is missing
+	must(t, 0, "chown", "-R", "--reference", u.home, u.home+"/Maildir")
+	harness.Run(t, "trash", "restore", conf, u.home+"/Maildir/Old")
+	if left := must(t, 0, "find", u.home, "-name", "*unconfirmed"); left != "" {
+		t.Errorf("a confirmed restore has left %s", left)
+	}
 
 	converted := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
 	ok(t, "LOGOUT", c.Logout().Wait())

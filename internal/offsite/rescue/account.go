@@ -23,15 +23,17 @@ type account struct {
 	nodes    []*node        // top and all below it, by inode number
 	earlier  []replica      // of the same account, from other sources
 
-	target   *node              // its place in the new primary, once needed
-	past     commonPast         // with the new primary, if the stores have diverged
-	shared   bool               // its volume ID means this account in the new primary
-	removed  bool               // its name may belong to another person, so target has a new one
-	prepared bool               // see prepareTarget
-	messages map[string][]*node // that target and its trash have, by mailmerge.Identity
+	target   *node                  // its place in the new primary, once needed
+	past     commonPast             // with the new primary, if the stores have diverged
+	shared   bool                   // its volume ID means this account in the new primary
+	removed  bool                   // its name may belong to another person, so target has a new one
+	prepared bool                   // see prepareTarget
+	messages map[string][]*node     // that target and its trash have, by mailmerge.Identity
+	dirs     map[objstore.Ino]*node // that target has; listed with messages
 
 	missing   []*node          // messages to deliver
 	delivered []string         // their paths in the target
+	copied    []string         // the paths of the messages that an earlier run has delivered
 	unsaved   []*node          // files that cannot be merged
 	damaged   map[*node]bool   // those of unsaved that the target has, but cannot read
 	settled   map[version]bool // false after a failure
@@ -222,7 +224,8 @@ func (a *account) moved(n, top *node) *node {
 // It first replaces the damaged copies in the target's folders.
 func (a *account) hasMessage(ctx context.Context, n *node) (has bool, err error) {
 	if err = a.locate(ctx); err == nil && a.messages == nil {
-		a.messages, err = a.listMessages(ctx, a.target)
+		a.dirs = map[objstore.Ino]*node{}
+		a.messages, err = a.listMessages(ctx, a.target, a.dirs)
 	}
 	for _, namesake := range a.messages[mailmerge.Identity(n.name)] {
 		if !isTwin(namesake.attr, n.attr) {
@@ -235,13 +238,16 @@ func (a *account) hasMessage(ctx context.Context, n *node) (has bool, err error)
 		if err != nil {
 			return false, err
 		}
-		has = has || !damaged
+		if has = has || !damaged; namesake.parent != nil && namesake.attr.Ino != n.attr.Ino {
+			a.copied = append(a.copied, namesake.path())
+		}
 	}
 	return has, err
 }
 
 // listMessages returns the messages of an account in the new primary, by mailmerge.Identity. Those in its trash have no parent.
-func (r *rescuer) listMessages(ctx context.Context, account *node) (map[string][]*node, error) {
+// It adds the account's directories to dirs, unless that is nil.
+func (r *rescuer) listMessages(ctx context.Context, account *node, dirs map[objstore.Ino]*node) (map[string][]*node, error) {
 	messages := map[string][]*node{}
 	add := func(n *node) { messages[mailmerge.Identity(n.name)] = append(messages[mailmerge.Identity(n.name)], n) }
 	top, err := r.resolve(ctx, account, false)
@@ -257,6 +263,8 @@ func (r *rescuer) listMessages(ctx context.Context, account *node) (map[string][
 		}
 		if n.isMessage() {
 			add(n)
+		} else if dirs != nil && n.attr.IsDir() {
+			dirs[n.attr.Ino] = n
 		}
 	}
 	trash, err := r.to.trash(ctx, top.Volume())

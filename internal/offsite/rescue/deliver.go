@@ -12,11 +12,13 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
 )
 
 // folderMerge delivers the missing messages of one Maildir folder.
 type folderMerge struct {
 	*account
+	dst       *node
 	folder    *mailmerge.Folder
 	keywords  maildir.Keywords // of the source
 	returning bool             // a UID list outside the folder may name the messages
@@ -62,8 +64,8 @@ func (a *account) openFolder(ctx context.Context, src *node) (*folderMerge, erro
 	if err := a.prepareTarget(ctx); err != nil {
 		return nil, err
 	}
-	dst := a.moved(src, a.target)
-	m := &folderMerge{account: a, folder: mailmerge.NewFolder(destination{a.to.FS}, dst.path(), a.opt.DryRun)}
+	dst := a.folderFor(ctx, src)
+	m := &folderMerge{account: a, dst: dst, folder: mailmerge.NewFolder(destination{a.to.FS}, dst.path(), a.opt.DryRun)}
 	if _, err := a.from.Lookup(ctx, src.attr.Ino, maildir.UIDListFile); err != nil {
 		_, err = a.resolve(ctx, dst, false)
 		m.returning = err == nil
@@ -89,6 +91,27 @@ func (a *account) openFolder(ctx context.Context, src *node) (*folderMerge, erro
 	return m, a.makeFolder(ctx, dst, cur)
 }
 
+// folderFor returns a folder's place in the target. It follows a rename within the folder's
+// Maildir, unless that has deleted the folder.
+func (a *account) folderFor(ctx context.Context, src *node) *node {
+	same, live := a.moved(src, a.target), a.dirs[src.attr.Ino]
+	if live == nil || live.attr.Atime != src.attr.Atime { // a directory's atime is that of its creation
+		return same
+	}
+	inbox := src
+	for dir := src.parent; dir != a.top.parent; dir = dir.parent {
+		if a.isFolder(ctx, dir) {
+			inbox = dir
+		}
+	}
+	top := a.moved(inbox, a.target).path()
+	below, inMaildir := strings.CutPrefix(live.path(), top+"/")
+	if !inMaildir || mailmerge.NameOf(top, live.path()).IsTrash() || slices.ContainsFunc(strings.Split(below, "/"), volume.IsDeletionName) {
+		return same
+	}
+	return live
+}
+
 // makeFolder creates cur last, because Dovecot then takes the folder to be complete.
 func (r *rescuer) makeFolder(ctx context.Context, dir *node, like objstore.Attr) error {
 	for _, name := range []string{"tmp", "new", "cur"} {
@@ -105,7 +128,7 @@ func (m *folderMerge) deliver(ctx context.Context, messages []*node) {
 	var names []string
 	for _, n := range messages {
 		m.opt.Progress(m.seen.Add(1))
-		d := &delivery{src: n, dst: m.moved(n, m.target)}
+		d := &delivery{src: n, dst: m.dst.child(n.parent.name, n.parent.attr).child(n.name, n.attr)}
 		if err := m.prepare(ctx, d); err != nil {
 			m.settle(n, err)
 		} else {

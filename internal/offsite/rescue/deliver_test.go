@@ -79,3 +79,26 @@ func TestNewFolderKeepsRightsAndSubscription(t *testing.T) {
 	live.wantText("/alice/.Work.Staff/dovecot-acl", "anyone\n")
 	live.wantText("/alice/subscriptions", "V\t2\n\nSent\nWork\tStaff\n")
 }
+
+func TestRenamedFolderIsFound(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old", "/alice/.Work/cur/1", "/alice/.Junk/cur/2")
+	lost := live.fork()
+	lost.put("/alice/.Work/cur/3", "/alice/.Junk/cur/4")
+	top := live.dirAt("/alice")
+	for old, now := range map[string]string{".Work": ".Archive", ".Junk": ".Trash.Junk"} {
+		live.apply(objstore.Rename{OldParent: top, OldName: old, NewParent: top, NewName: now})
+	}
+	live.want("delivered", live.rescue(lost).Delivered, "/alice/.Archive/cur/3", "/alice/.Junk/cur/4")
+}
+
+func TestConvertedAccountIsRefused(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/sieve")
+	lost := live.fork()
+	lost.put("/alice/Maildir/cur/late")
+	live.put("/alice/mdbox/mailboxes/INBOX/dbox-Mails/dovecot.index.log")
+	if report, _ := live.try(Options{}, lost); len(report.Delivered) > 0 || !strings.Contains(fmt.Sprint(report.Failed), "has dbox mail now") {
+		t.Errorf("got %+v", report)
+	}
+}

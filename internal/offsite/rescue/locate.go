@@ -113,7 +113,7 @@ func (a *account) restoredAsNamesake(ctx context.Context, now string) (bool, err
 }
 
 func (a *account) sharesMessage(ctx context.Context, other *node) (bool, error) {
-	messages, err := a.listMessages(ctx, other)
+	messages, err := a.listMessages(ctx, other, nil)
 	return slices.ContainsFunc(a.nodes, func(n *node) bool {
 		return n.isMessage() && slices.ContainsFunc(messages[mailmerge.Identity(n.name)], func(m *node) bool { return isTwin(m.attr, n.attr) })
 	}), err

@@ -2,6 +2,7 @@ package rescue
 
 import (
 	"context"
+	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -16,7 +17,11 @@ func (a *account) runPlan(ctx context.Context, files []*node, p mailmerge.Plan) 
 	for _, n := range files {
 		p.Need.Add(mailmerge.AmountOf(n.attr))
 	}
-	err := a.sequence.Run(ctx, mailmerge.Account{Path: a.target.path(), Quotas: a.quotas}, p)
+	to := mailmerge.Account{Path: a.target.path(), Quotas: a.quotas}
+	if a.to.Client.Map().Data().Outside == nil {
+		to.Space = a.to.StatFS
+	}
+	err := a.sequence.Run(ctx, to, p)
 	if !mailmerge.IsRefusal(err) {
 		return err
 	}
@@ -38,26 +43,39 @@ func (a *account) quotas(ctx context.Context) (quota.Status, error) {
 	return quota.Status{}, nil
 }
 
-// mergeMissing has no Check. A failing disk may allow only one read, so each message is read
-// whole into its copy, which gets a name only then.
+// mergeMissing does not read the messages in its check. A failing disk may allow only one read, so each
+// message is read whole into its copy, which gets a name only then.
 func (a *account) mergeMissing(ctx context.Context) error {
 	if len(a.missing) == 0 {
-		return nil
+		return a.confirm(ctx)
 	}
-	err := a.runPlan(ctx, a.missing, mailmerge.Plan{Apply: a.deliverMissing, Confirm: a.confirm})
+	err := a.runPlan(ctx, a.missing, mailmerge.Plan{Check: a.checkLayout, Apply: a.deliverMissing, Confirm: a.confirm})
 	for _, file := range a.delivered {
 		a.note(&a.report.Delivered, file)
 	}
 	return err
 }
 
-// confirm counts the delivered messages that Dovecot cannot read as failed.
+// checkLayout refuses Maildir messages for an account that was converted to dbox.
+func (a *account) checkLayout(context.Context) error {
+	hasMaildir, hasDbox := false, false
+	for _, dir := range a.dirs {
+		hasMaildir, hasDbox = hasMaildir || dir.name == "cur", hasDbox || dir.name == mailmerge.DboxMails
+	}
+	hadDbox := slices.ContainsFunc(a.nodes, func(n *node) bool { return n.name == mailmerge.DboxMails })
+	if hasDbox && !hadDbox && !hasMaildir {
+		return errors.New("the account has dbox mail now; create an empty Maildir in it, repeat the command, and run 'doveadm import'")
+	}
+	return nil
+}
+
+// confirm counts the messages that Dovecot cannot read as failed, including those of an earlier rescue.
 func (a *account) confirm(ctx context.Context) error {
-	if a.opt.Mount == "" {
+	if a.opt.Mount == "" || a.opt.DryRun || len(a.delivered)+len(a.copied) == 0 {
 		return nil
 	}
 	var files []string
-	for _, file := range a.delivered {
+	for _, file := range slices.Concat(a.delivered, a.copied) {
 		files = append(files, path.Join(a.opt.Mount, file))
 	}
 	v := a.dovecot.Confirm(ctx, path.Join(a.opt.Mount, a.target.path()), files)

@@ -62,7 +62,7 @@ func (p *dboxPlan) importFolder(ctx context.Context, f *dboxFolder) (err error) 
 		parent = ""
 	}
 	for batch := range slices.Chunk(f.messages, messagesPerImport) {
-		if err := p.source.Read(ctx, batch[:1]); err != nil { // a purge may have removed its attachment since the check
+		if err := p.source.Read(ctx, batch); err != nil { // a purge may have removed an attachment since the check
 			return err
 		}
 		if _, err := p.live.Run(ctx, "import", append([]string{p.box.Format + ":" + p.dir, parent}, doveadm.Query(batch)...)...); err != nil {
@@ -107,6 +107,7 @@ func (p *dboxPlan) confirm(ctx context.Context) error {
 	for _, folder := range slices.Sorted(maps.Keys(byFolder)) {
 		if err := p.live.Read(ctx, byFolder[folder]); err != nil {
 			p.report.fail(p.pathOf(folder), fmt.Errorf("its mail is imported, but Dovecot cannot fetch it: %w", err))
+			p.seq.Unconfirmed(p.snapshot.Path)
 			continue
 		}
 		for _, m := range byFolder[folder] {

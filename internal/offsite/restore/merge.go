@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -52,6 +51,7 @@ func (r *driver) merge(ctx context.Context, s *source) error {
 		return err
 	}
 	r.result.Merged, m.seq = m.report, m.Mount.NewSequence(m.DryRun, m.DovecotConf)
+	m.seq.NeedsSpace = s.about.Map.Data().Outside == nil
 	defer m.report.finish(m.seq)
 	err = r.eachEntry(ctx, s, entries, func(rd *reader, e rootEntry) error {
 		path := filepath.Join(m.Mount.Root(), e.path)
@@ -96,7 +96,12 @@ func (m *merger) entry(ctx context.Context, rd *reader, e rootEntry, path string
 	case err != nil && !missing:
 		return err
 	case e.ino.IsVolumeRoot():
-		return m.account(ctx, rd, e, path, missing)
+		if err := m.account(ctx, rd, e, path, missing); err != nil {
+			return err
+		}
+		failed, err := m.seq.Finish(ctx, m.Folder.Account(path))
+		m.report.failAll(failed)
+		return err
 	case missing && !m.Folder.IsSet():
 		return m.aboveAccounts(ctx, rd, e.ino, path)
 	}
@@ -215,7 +220,7 @@ func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *trash.Snapshot
 		Need:  need,
 		Check: func(ctx context.Context) error { return m.seq.CheckLayout(ctx, c) },
 		Apply: func(ctx context.Context) error {
-			copied, err := m.copyAccount(ctx, rd, s)
+			copied, err := m.copyAccount(ctx, rd, s, c)
 			if err != nil {
 				return err
 			}
@@ -230,17 +235,17 @@ func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *trash.Snapshot
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
-			for _, path := range slices.Sorted(maps.Keys(failed)) {
-				m.report.fail(path, failed[path])
-			}
+			m.report.failAll(failed)
 			return nil
 		},
 	})
 }
 
-func (m *merger) copyAccount(ctx context.Context, rd *reader, s *trash.Snapshot) (*export.Report, error) {
+// copyAccount gives each file its name only after it has read all of it. A dry run only reads the mail.
+func (m *merger) copyAccount(ctx context.Context, rd *reader, s *trash.Snapshot, c *trash.Comparison) (*export.Report, error) {
 	if m.DryRun {
-		return &export.Report{}, nil
+		damaged, err := c.DamagedMail(ctx)
+		return &export.Report{Damaged: damaged}, err
 	}
 	err := os.Mkdir(s.Path, 0o700)
 	if err != nil && !errors.Is(err, fs.ErrExist) {

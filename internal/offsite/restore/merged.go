@@ -2,6 +2,7 @@ package restore
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"pillarbox/internal/core/plural"
@@ -72,6 +73,12 @@ func (m *Merged) finish(seq *trash.Sequence) {
 
 func (m *Merged) fail(path string, cause error) {
 	m.Failed = append(m.Failed, File{Path: path, Error: cause.Error()})
+}
+
+func (m *Merged) failAll(causes map[string]error) {
+	for _, path := range slices.Sorted(maps.Keys(causes)) {
+		m.fail(path, causes[path])
+	}
 }
 
 func fileOf(it trash.Item) File {

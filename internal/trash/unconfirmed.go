@@ -1,0 +1,111 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/objstore"
+)
+
+// unconfirmedMark is an empty file in an account whose restored mail Dovecot has not read yet. A
+// repeated restore finds nothing missing, so it confirms the files that have changed since the mark's
+// mtime. Mail servers, holds, the trash and restores ignore this name.
+const unconfirmedMark = ".temp.pillarbox-restore.unconfirmed"
+
+// clockSkew allows for the hosts that set the ctimes.
+const clockSkew = time.Minute
+
+// confirmation is the state of an account in one command.
+type confirmation uint8
+
+const (
+	unvisited   confirmation = iota // a mark would be an earlier command's
+	marked                          // by this command
+	unconfirmed                     // the mark stays
+	finished
+)
+
+func (s *Sequence) mark(ctx context.Context, account string) error {
+	like := objstore.Attr{Mode: 0o600, Mtime: s.began.Add(-clockSkew).UnixNano()}
+	err := s.mount.inDir(account, func(dir *os.File) error {
+		return s.mount.createFile(ctx, dir, unconfirmedMark, like, func(*os.File) error { return nil })
+	})
+	switch {
+	case err == nil && s.accounts[account] != unconfirmed:
+		s.accounts[account] = marked
+	case err != nil && !errors.Is(err, unix.EEXIST):
+		return fmt.Errorf("mark the account as unconfirmed: %w", err)
+	}
+	return nil
+}
+
+// markBeforeApply leaves out an account that is missing or closed. The mark would make it look used.
+func (s *Sequence) markBeforeApply(ctx context.Context, account string) error {
+	if a, err := attrOf(account); err == nil && a.Uid != 0 && s.dovecot.Runs(ctx) {
+		return s.mark(ctx, account)
+	}
+	return nil
+}
+
+// Unconfirmed records that Dovecot cannot read some restored mail of an account.
+func (s *Sequence) Unconfirmed(account string) { s.accounts[account] = unconfirmed }
+
+// Finish follows an account's plans, even if there were none. It returns the files of
+// earlier restores that Dovecot still cannot read, by path.
+func (s *Sequence) Finish(ctx context.Context, account string) (map[string]error, error) {
+	state := s.accounts[account]
+	if s.steps.DryRun || state == finished || !s.dovecot.Runs(ctx) {
+		return nil, nil
+	} else if state == unconfirmed {
+		return nil, s.mark(ctx, account)
+	}
+	s.accounts[account] = finished
+	mark, err := attrOf(filepath.Join(account, unconfirmedMark))
+	if err != nil {
+		return nil, ignoreMissing(err)
+	}
+	if state == unvisited {
+		files, err := mailChangedSince(ctx, account, mark.Mtime)
+		if err != nil {
+			return nil, err
+		}
+		v := s.dovecot.Confirm(ctx, account, files)
+		if s.Note(v.Note); ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		} else if len(v.Failed) > 0 {
+			s.Unconfirmed(account)
+			return v.Failed, nil
+		}
+	}
+	return nil, s.mount.inDir(account, func(dir *os.File) error {
+		return ignoreMissing(os.NewSyscallError("remove "+unconfirmedMark, unix.Unlinkat(int(dir.Fd()), unconfirmedMark, 0)))
+	})
+}
+
+func mailChangedSince(ctx context.Context, account string, since int64) (files []string, err error) {
+	err = filepath.WalkDir(account, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.Type().IsRegular() && (isMessagePath(path) || maildir.IsDboxFile(path)) {
+			var st unix.Stat_t
+			if err = unix.Lstat(path, &st); err == nil && st.Ctim.Nano() >= since {
+				files = append(files, path)
+			}
+		}
+		return errors.Join(ignoreMissing(err), context.Cause(ctx))
+	})
+	return files, err
+}
+
+func ignoreMissing(err error) error {
+	if isMissing(err) {
+		return nil
+	}
+	return err
+}
