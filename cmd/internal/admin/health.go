@@ -15,6 +15,7 @@ import (
 	"pillarbox/mon"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
+	"pillarbox/objstore/fault"
 )
 
 // Overview is Status. For a cluster that was named by a mount, it adds the problems of that mount.
@@ -55,7 +56,9 @@ func (sel Selector) ReportVerified(ctx context.Context, damage adminapi.PoolDama
 	if sel.Point != "" {
 		dir, err = mountpoint.DirOf(sel.Point)
 	} else if sel.Host != nil {
-		dir, err = sel.poolMount()
+		if dir, err = sel.poolMount(); errors.Is(err, fault.MountInUse) {
+			return nil // it is not mounted
+		}
 	}
 	if dir != "" {
 		_, err = adminapi.Verified.Call(ctx, adminapi.In(dir), damage)
