@@ -32,7 +32,7 @@ type bench struct {
 }
 
 func newBench(t *testing.T, o Options) *bench {
-	b := &bench{T: t, dir: o.Dir, now: time.Unix(1e9, 0)}
+	b := &bench{T: t, dir: o.Dir, now: time.Now().Add(-time.Hour)} // expireLoop would remove much older files
 	if b.dir == "" {
 		b.dir = t.TempDir()
 	}
