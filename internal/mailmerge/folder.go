@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/core/filecopy"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
@@ -108,7 +107,8 @@ func (f *Folder) Add(ctx context.Context, renumber []string, create func()) erro
 // list again and skips that line, which hides the message.
 func (f *Folder) assignUIDs(ctx context.Context, list objstore.Attr, names []string) error {
 	old, err := f.to.Read(ctx, f.file(maildir.UIDListFile), maxUIDList)
-	if err != nil && !errors.Is(err, filecopy.ErrDamaged) { // Dovecot has to create a damaged list again
+	damaged := errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unavailable)
+	if err != nil && !damaged { // Dovecot has to create a damaged list again
 		return err
 	}
 	lines := maildir.NewUIDs(old, slices.Sorted(slices.Values(names)))

@@ -54,7 +54,7 @@ func (d destination) Read(ctx context.Context, file string, limit int64) (string
 // readText returns up to limit bytes of a file. Anything but a regular file counts as damaged.
 func readText(ctx context.Context, fs *cachefs.FS, a objstore.Attr, limit int64) (string, error) {
 	if a.Mode&objstore.ModeType != objstore.ModeRegular {
-		return "", fmt.Errorf("%w: not a regular file", filecopy.ErrDamaged)
+		return "", fmt.Errorf("%w: not a regular file: %w", filecopy.ErrDamaged, objstore.Corrupt)
 	}
 	var text []byte
 	a.Size = min(a.Size, uint64(limit))
