@@ -28,8 +28,10 @@ func (j *job) target() string { return filepath.Join(j.dir, j.name) }
 
 // holdsMail reports whether Dovecot can be asked for a file.
 func (f *file) holdsMail() bool {
-	return f.Attr.Mode&objstore.ModeType == objstore.ModeRegular && (isMessagePath(f.path()) || maildir.IsDboxFile(f.path()))
+	return f.Attr.Mode&objstore.ModeType == objstore.ModeRegular && isMailPath(f.path())
 }
+
+func isMailPath(path string) bool { return isMessagePath(path) || maildir.IsDboxFile(path) }
 
 // folder returns the directory that has the rights for a file.
 func (f *file) folder() *directory {

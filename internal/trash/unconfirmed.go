@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
@@ -92,7 +91,7 @@ func (s *Sequence) Finish(ctx context.Context, account string) (map[string]error
 
 func mailChangedSince(ctx context.Context, account string, since int64) (files []string, err error) {
 	err = filepath.WalkDir(account, func(path string, e fs.DirEntry, err error) error {
-		if err == nil && e.Type().IsRegular() && (isMessagePath(path) || maildir.IsDboxFile(path)) {
+		if err == nil && e.Type().IsRegular() && isMailPath(path) {
 			var st unix.Stat_t
 			if err = unix.Lstat(path, &st); err == nil && st.Ctim.Nano() >= since {
 				files = append(files, path)
