@@ -13,9 +13,6 @@ import (
 	"pillarbox/internal/core/wait"
 )
 
-// UIDListLock is the file that Dovecot holds to change the UID list or the keywords.
-const UIDListLock = UIDListFile + ".lock"
-
 // StaleLockAge is when Dovecot overrides an unchanged lock file.
 const StaleLockAge = 2 * time.Minute
 

@@ -5,22 +5,7 @@ import (
 	"strings"
 )
 
-// CourierLock, in a folder's tmp directory, protects Courier's UID list.
-const CourierLock = "courier.lock"
-
-// IsLockName reports whether a mail server holds a lock by the existence of a file with this
-// name. Files that are locked with fcntl, such as dovecot-vsize.lock, do not count.
-func IsLockName(name string) bool {
-	switch name {
-	case UIDListLock, CourierLock, "subscriptions.lock", ".subscriptions.lock", "maildirsize.lock",
-		"dovecot-acl.lock", "dovecot-attributes.lock", ".dovecot.lda-dupes.lock":
-		return true
-	}
-	return strings.HasSuffix(name, "lock") && indexLock.MatchString(name)
-}
-
 var (
-	indexLock         = regexp.MustCompile(`^dovecot\.(list\.|map\.)?index(\.pvt)?\.(log\.newlock|log\.lock|cache\.lock|thread\.lock)$`)
 	eximPost          = regexp.MustCompile(`\.lock\..+\.[0-9a-f]{8}\.[0-9a-f]{8}$`)
 	procmailTemporary = regexp.MustCompile(`^_[\w-]+[.,+%][\w-]{6}\.`) // process, time and host
 )
@@ -49,12 +34,26 @@ const LockDecisionByte = 1<<62 + 1
 
 // IsMarkedLock reports whether a regular file with this name and mark is a lock.
 func IsMarkedLock(name string, mark uint32) bool {
-	return mark == markKnownName && IsLockName(name) || mark == MarkMbox && strings.HasSuffix(name, ".lock")
+	return mark == markKnownName && IsLockName(name) || mark == MarkMbox && strings.HasSuffix(name, LockSuffix)
 }
 
 // IsProcmailTemporary reports whether procmail or lockfile(1) may link a new file to a lock's name.
 func IsProcmailTemporary(name string, mode uint32) bool {
-	return mode&0o333 == 0 && !strings.HasSuffix(name, ".lock") && procmailTemporary.MatchString(name)
+	return mode&0o333 == 0 && !strings.HasSuffix(name, LockSuffix) && procmailTemporary.MatchString(name)
+}
+
+// ProtectedBy lists the files that a mail server changes only under a lock. They are in the lock's
+// directory, or in its parent.
+func ProtectedBy(lock string) (names []string, inParent bool) {
+	switch target, ok := strings.CutSuffix(lock, LockSuffix); {
+	case lock == UIDListLock:
+		return []string{UIDListFile, UIDListFile + ".tmp", KeywordsFile, KeywordsFile + LockSuffix}, false
+	case lock == CourierLock:
+		return []string{CourierUIDList}, true
+	case ok && target != "" && target != QuotaFile: // deliveries append to that file without the lock
+		return []string{target}, false
+	}
+	return nil, false
 }
 
 // maxOwnerSize is enough for a process ID and a host name.

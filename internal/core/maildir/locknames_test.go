@@ -1,6 +1,9 @@
 package maildir
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // The marks are stored, so their values must not change.
 func TestLockMarks(t *testing.T) {
@@ -25,6 +28,20 @@ func TestLockMarks(t *testing.T) {
 	} {
 		if mark := LockMark(c.created); mark != c.mark || IsMarkedLock(c.now, mark) != c.lock {
 			t.Errorf("%+v: got mark %d and lock %v", c, mark, IsMarkedLock(c.now, mark))
+		}
+	}
+}
+
+func TestProtectedBy(t *testing.T) {
+	for lock, want := range map[string]string{
+		"dovecot-uidlist.lock": "dovecot-uidlist dovecot-uidlist.tmp dovecot-keywords dovecot-keywords.lock",
+		"courier.lock":         "courierimapuiddb",
+		"inbox.lock":           "inbox",
+		"maildirsize.lock":     "",
+		".lock":                "",
+	} {
+		if names, inParent := ProtectedBy(lock); strings.Join(names, " ") != want || inParent != (lock == "courier.lock") {
+			t.Errorf("%s protects %q, in the parent: %v", lock, names, inParent)
 		}
 	}
 }

@@ -1,36 +1,13 @@
-// Package maildir has the naming rules of Maildir++ as Dovecot applies them.
 package maildir
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/emersion/go-imap/utf7"
 )
-
-const (
-	// FlagsMark separates a message's unique name from its flags.
-	FlagsMark = ":2,"
-	// KeywordsFile names the keyword letters of a folder.
-	KeywordsFile = "dovecot-keywords"
-)
-
-var dboxFile = regexp.MustCompile(`/(dbox-Mails/u|storage/m)\.\d+$`)
-
-// IsDboxFile reports whether a path is that of mail in sdbox or mdbox, Dovecot's alternatives to Maildir.
-func IsDboxFile(path string) bool { return dboxFile.MatchString(path) }
-
-// CyrusHeader is the file that identifies a folder of Cyrus.
-const CyrusHeader = "cyrus.header"
-
-// IsCyrusMessage reports whether a file name is a UID and a dot, as Cyrus names its messages.
-func IsCyrusMessage(name string) bool {
-	uid, ok := strings.CutSuffix(name, ".")
-	return ok && uid != "" && strings.Trim(uid, "0123456789") == ""
-}
 
 // EncodeName converts a folder's name from UTF-8 to modified UTF-7.
 func EncodeName(name string) string {

@@ -6,9 +6,6 @@ import (
 	"strings"
 )
 
-// UIDListFile holds the UID that Dovecot has given to each message of a folder.
-const UIDListFile = "dovecot-uidlist"
-
 // NewUIDs returns the lines to append to a UID list, so that the named messages get its next UIDs.
 // A later line replaces an earlier one, whose other fields it keeps. The result is empty if the
 // list is not a complete one of version 3.
@@ -40,10 +37,4 @@ func NewUIDs(list string, names []string) string {
 		}
 	}
 	return lines.String()
-}
-
-// UniqueName returns a message's name without its flags.
-func UniqueName(name string) string {
-	unique, _, _ := strings.Cut(name, ":")
-	return unique
 }
