@@ -236,7 +236,7 @@ soak: runner kubernetes-deps fuzz sim stalls
 	$(RUNNER) -timeout 0 -v -run '^(TestFaults|TestHistories)$$' ./test/cluster -- -faults $(FAULTS) -histories $(HISTORIES)
 	$(RUNNER) -timeout 0 -v -run '^(TestTwoHosts|TestTwoHostsThroughFaults)$$' ./test/e2e -- -messages $(LETTERS)
 
-# Generates docs/commands.md from the command line's help.
+# Generates docs/reference/commands.md from the command line's help.
 docs:
 	go test -count=1 -run '^TestCommandReference$$' ./cmd/pillarbox -update
 
@@ -251,18 +251,18 @@ bench: build
 lint: vet $(LINTER)
 	test/lint.sh $(LINTER) $(RELEASE)
 
-# Compares the S3 gateway with Ceph's, on one disk and in turns; docs/performance.md has a
+# Compares the S3 gateway with Ceph's, on one disk and in turns; docs/reference/performance.md has a
 # result. Takes some minutes, and sets up a Ceph of its own, which goes again.
 bench-s3: test-suites-deps
 	@command -v radosgw >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-common radosgw
 	go test -tags ceph -count=1 -timeout 60m -v -run '^TestBesideCeph$$' ./test/s3
 
-# Times pages of S3 listings in a small bucket, a large one and a cluster; see docs/performance.md.
+# Times pages of S3 listings in a small bucket, a large one and a cluster; see docs/reference/performance.md.
 bench-s3-list: test-suites-deps
 	go test -tags scale -count=1 -timeout 60m -v -run '^TestBenchListings$$' ./test/s3 $(LIST)
 
 # Compares a store of one host and a cluster of three OSDs with ext4, go-fuse's loopback,
-# ceph-fuse and GlusterFS on one disk and in turns; docs/performance.md has a result.
+# ceph-fuse and GlusterFS on one disk and in turns; docs/reference/performance.md has a result.
 # Sets up those two, which go again. BESIDE="-beside-workers 1,8,32" measures more.
 bench-beside: test-suites-deps cephfs-deps
 	@command -v glusterd >/dev/null || apt-get install -y --no-install-recommends glusterfs-server
@@ -278,7 +278,7 @@ bench-mail: test-suites-deps cephfs-deps
 cephfs-deps:
 	@command -v ceph-fuse >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-mds ceph-common ceph-fuse
 
-# Compares the costs of a small and a large cluster; see docs/performance.md.
+# Compares the costs of a small and a large cluster; see docs/reference/performance.md.
 # SCALE="-accounts 400 -messages 4000 -operations 200 -rounds 1" is a quick run.
 bench-scale: test-suites-deps
 	@command -v ss >/dev/null || apt-get install -y --no-install-recommends iproute2
@@ -305,11 +305,11 @@ bench-idle: test-suites-deps
 bench-disks: test-suites-deps
 	$(if $(BINARY),PILLARBOX_TEST_BINARY=$(abspath $(BINARY))) go test -C test/disks -tags scale -count=1 -timeout 0 -v -run '^TestBench$$' $(DISKS)
 
-# Measures the disk space per byte of mail, and the speed beside the first release; see docs/performance.md.
+# Measures the disk space per byte of mail, and the speed beside the first release; see docs/reference/performance.md.
 bench-space: test-suites-deps $(RELEASED)
 	go test -C test/space -tags space -count=1 -timeout 60m -run '^TestBench' $(SPACE)
 
-# Compares block images with a loop device on the local disk; see docs/performance.md.
+# Compares block images with a loop device on the local disk; see docs/reference/performance.md.
 # FIO="-seconds 30" measures longer.
 .PHONY: bench-image
 bench-image: test-suites-deps

@@ -67,8 +67,10 @@ install_files() {
 	install -D -t "$to/share/pillarbox/keepalived" "$deploy/keepalived/check-mail-host"
 	copy "$deploy/keepalived/keepalived.conf" "$to/share/pillarbox/keepalived/keepalived.conf"
 	install -D -m 0644 -t "$to/share/doc/pillarbox" "$deploy"/../*.md
-	install -D -m 0644 -t "$to/share/doc/pillarbox/docs" "$deploy"/../docs/*.md "$deploy"/../docs/*.png "$deploy"/../docs/*.cfg
-	install -D -m 0644 -t "$to/share/doc/pillarbox/docs/design" "$deploy"/../docs/design/*.*
+	rm -rf "$to/share/doc/pillarbox/docs" # an earlier release has other pages
+	(cd "$deploy/.." && find docs -type f ! -name '*.go') | while read -r file; do
+		install -D -m 0644 "$deploy/../$file" "$to/share/doc/pillarbox/$file"
+	done
 	(cd "$deploy" && find ansible chef monitoring puppet -type f ! -name '*.pyc') | while read -r file; do
 		install -D -m 0644 "$deploy/$file" "$to/share/pillarbox/$file"
 	done

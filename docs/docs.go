@@ -5,5 +5,5 @@ import _ "embed" // for the pages
 
 // Health declares each health code with its remedy.
 //
-//go:embed health.md
+//go:embed reference/health.md
 var Health string

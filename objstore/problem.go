@@ -3,7 +3,7 @@ package objstore
 import "fmt"
 
 // HealthCode names a condition that only a mail host or shipper can detect. The
-// monitors add their own codes. docs/health.md explains all of them.
+// monitors add their own codes. docs/reference/health.md explains all of them.
 type HealthCode string
 
 // The codes. They are stable.

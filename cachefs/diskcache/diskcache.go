@@ -11,7 +11,7 @@
 //
 //	DIR/FSID/lock             locked by the process that uses it
 //	DIR/FSID/.founder         the cluster that the chunks came from
-//	DIR/FSID/3f/NAME          one chunk; docs/format.md has the bytes
+//	DIR/FSID/3f/NAME          one chunk; docs/reference/format.md has the bytes
 //	DIR/FSID/3f/.NAME.SELF    one being written
 //
 // # Concurrency

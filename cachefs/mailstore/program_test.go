@@ -31,12 +31,12 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// buildManualProgram builds the program of docs/library.md in its own module, offline.
+// buildManualProgram builds the program of docs/reference/library.md in its own module, offline.
 func buildManualProgram(t *testing.T, dir string) string {
 	t.Helper()
 	root, err := harness.Root()
 	ok(t, err)
-	manual, err := os.ReadFile(root + "/docs/library.md")
+	manual, err := os.ReadFile(root + "/docs/reference/library.md")
 	ok(t, err)
 	_, source, _ := strings.Cut(string(manual), "```go\n")
 	source, _, _ = strings.Cut(source, "```")

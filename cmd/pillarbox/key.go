@@ -163,13 +163,13 @@ func destroyKeysCommand() *cli.Command {
 	return &cli.Command{
 		Name: "destroy-keys", Usage: "destroy an account's key, making its mail permanently unreadable", ArgsUsage: "PATH",
 		Description: "PATH is the directory of an encrypted account on a mount. Its trash is purged, also if the account was removed. Backups may still contain copies of the key; see " +
-			"docs/encryption.md.",
+			"docs/guides/encryption.md.",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm this irreversible operation"}},
 		Action: audited(audit.DestroyKeys, withOperands(func(c *cli.Context, args []string) error {
 			if err := accountKeys(c).Destroy(c.Context, args[0], c.Bool("yes")); err != nil {
 				return err
 			}
-			return warn(c.App.ErrWriter, "earlier backups and shipped history still contain the account's key until they expire; see docs/backup.md")
+			return warn(c.App.ErrWriter, "earlier backups and shipped history still contain the account's key until they expire; see docs/guides/backup.md")
 		})),
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-var updateReference = flag.Bool("update", false, "rewrite docs/commands.md")
+var updateReference = flag.Bool("update", false, "rewrite docs/reference/commands.md")
 
 const referenceIntro = "# Command reference\n\n" +
 	"<!-- Generated from cmd/pillarbox by `make docs`. Do not edit. -->\n\n" +
@@ -20,7 +20,7 @@ const referenceIntro = "# Command reference\n\n" +
 	"`pillarbox --version` prints the version and commit.\n\n"
 
 func TestCommandReference(t *testing.T) {
-	const path = "../../docs/commands.md"
+	const path = "../../docs/reference/commands.md"
 	want := commandReference(newApp(io.Discard, io.Discard))
 	if *updateReference {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -32,7 +32,7 @@ func TestCommandReference(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Error("docs/commands.md is stale; run 'make docs'")
+		t.Error("docs/reference/commands.md is stale; run 'make docs'")
 	}
 }
 

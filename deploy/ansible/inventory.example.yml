@@ -1,4 +1,4 @@
-# Three storage hosts and two mail hosts. docs/deploy.md lists all variables.
+# Three storage hosts and two mail hosts. docs/guides/deploy.md lists all variables.
 all:
   vars:
     ansible_user: root

@@ -1,4 +1,4 @@
-# Two mail servers and a small witness. docs/two-servers.md explains the layout.
+# Two mail servers and a small witness. docs/guides/two-servers.md explains the layout.
 # Without a third machine, remove the host "witness" and set pillarbox_manual_failover.
 all:
   vars:

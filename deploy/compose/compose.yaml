@@ -1,4 +1,4 @@
-# A single-node store beside a mail server. See containers.md in the Pillarbox manual.
+# A single-node store beside a mail server. See docs/guides/containers.md in the Pillarbox manual.
 services:
   pillarbox:
     image: ${PILLARBOX_IMAGE:-localhost/pillarbox}

@@ -1,4 +1,4 @@
-# A Pillarbox cluster. See containers.md in the manual.
+# A Pillarbox cluster. See docs/guides/containers.md in the manual.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: pillarbox

@@ -30,7 +30,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.code }}."
-          description: "See {{ $labels.code }} in the manual's health.md."
+          description: "See {{ $labels.code }} in docs/reference/health.md."
       - alert: PillarboxMonitorDown
         expr: max by (job) (pillarbox_mons - pillarbox_mons_in_quorum) > 0
         for: 5m

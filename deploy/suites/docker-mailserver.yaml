@@ -1,4 +1,4 @@
-# A Compose override for docker-mailserver. See containers.md in the Pillarbox manual.
+# A Compose override for docker-mailserver. See docs/guides/containers.md in the Pillarbox manual.
 services:
   mailserver:
     entrypoint: [/pillarbox/docker-mailserver.sh, /usr/bin/dumb-init, "--"]

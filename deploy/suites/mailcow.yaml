@@ -1,4 +1,4 @@
-# A Compose override for mailcow. See containers.md in the Pillarbox manual.
+# A Compose override for mailcow. See docs/guides/containers.md in the Pillarbox manual.
 services:
   dovecot-mailcow:
     entrypoint: [/pillarbox/link-store.sh, /var/vmail, /docker-entrypoint.sh]

@@ -1,4 +1,4 @@
-# A Compose override for Mailu, which also needs mailu.conf. See containers.md in the Pillarbox manual.
+# A Compose override for Mailu, which also needs mailu.conf. See docs/guides/containers.md in the Pillarbox manual.
 services:
   imap:
     volumes:

@@ -38,7 +38,7 @@ var (
 	shipperLock = locks.Lock{Owner: locks.Owner{ID: 1}, Write: true, Start: shipperLockByte, End: shipperLockByte}
 
 	errOtherShipper = errors.New("another host ships the log, or did so recently")
-	errLogRemains   = errors.New("nothing can be restored from this pool, which has lost a part of the shipped log; see docs/bucket-repair.md")
+	errLogRemains   = errors.New("nothing can be restored from this pool, which has lost a part of the shipped log; see docs/guides/recovery.md#repair-a-bucket")
 	errLockLost     = errors.New("this host lost contact with the cluster")
 )
 

@@ -1,5 +1,5 @@
 // Package datadir identifies, creates and locks data directories: those of
-// single-node stores, of daemons and of log shippers. docs/format.md lists their
+// single-node stores, of daemons and of log shippers. docs/reference/format.md lists their
 // files. Errors carry a fault.Class.
 package datadir
 

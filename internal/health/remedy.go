@@ -10,7 +10,7 @@ import (
 // markup matches a link, whose text is its first group, or the mark of bold text.
 var markup = regexp.MustCompile(`\[([^]]*)\]\([^)]*\)|\*\*`)
 
-// Remedy returns a code's entry in docs/health.md as one line, or "" for a code of a newer
+// Remedy returns a code's entry in docs/reference/health.md as one line, or "" for a code of a newer
 // release. Backquotes enclose commands. An entry's last paragraph may replace it on a single node.
 func Remedy(code string, singleNode bool) string {
 	_, text, _ := strings.Cut(docs.Health, "\n### "+code+"\n\n")

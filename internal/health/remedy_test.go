@@ -17,7 +17,7 @@ func TestEveryCodeHasRemedy(t *testing.T) {
 	for code := range strings.FieldsSeq(strings.ReplaceAll(string(raised), `"`, "")) {
 		for _, singleNode := range []bool{false, true} {
 			if text := Remedy(code, singleNode); text == "" && !strings.HasPrefix(code, "HEALTH_") || strings.ContainsAny(text, "[*#") || strings.Count(text, "`")%2 != 0 {
-				t.Errorf("the entry of %s in docs/health.md gives the remedy %q", code, text)
+				t.Errorf("the entry of %s in docs/reference/health.md gives the remedy %q", code, text)
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-// Package metrics serves Prometheus metrics and Go profiles. docs/monitoring.md
+// Package metrics serves Prometheus metrics and Go profiles. docs/guides/monitoring.md
 // explains every metric.
 package metrics
 

@@ -9,7 +9,7 @@ import (
 	"pillarbox/objstore"
 )
 
-// The layout of a base64 frame; see docs/format.md.
+// The layout of a base64 frame; see docs/reference/format.md.
 const (
 	base64Magic = 0xb6 // no zstd frame begins with it
 	frameHead   = 4    // magic, number of runs, stored length of the text (2)

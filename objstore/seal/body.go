@@ -13,7 +13,7 @@ import (
 	"pillarbox/objstore/compress"
 )
 
-// The format of a sealed body; docs/format.md has it, too.
+// The format of a sealed body; docs/reference/format.md has it, too.
 const (
 	bodyV1    = 1
 	frameSize = 64 << 10 // bytes of the file, before compression

@@ -112,7 +112,7 @@ func (s *Shipper) claim(ctx context.Context) error {
 	return nil
 }
 
-var errMarkLost = fmt.Errorf("nothing can be restored from this pool; undelete its objects at the provider, or see docs/bucket-repair.md: %w", objstore.Corrupt)
+var errMarkLost = fmt.Errorf("nothing can be restored from this pool; undelete its objects at the provider, or see docs/guides/recovery.md#repair-a-bucket: %w", objstore.Corrupt)
 
 func markLost(epoch uint32) error {
 	return fmt.Errorf("the log shipping owner marker %s is missing: %w", ownerName(epoch), errMarkLost)

@@ -20,7 +20,7 @@ import (
 	"pillarbox/objstore/volume"
 )
 
-// The format of an object; docs/format.md has it, too.
+// The format of an object; docs/reference/format.md has it, too.
 const (
 	objectMagic = "PBXSHIP1"
 	saltSize    = 16

@@ -6,7 +6,7 @@
 // freeing one punches a hole. An empty segment is removed. Where a chunk lies is the
 // caller's to remember (a Loc); after a crash Scan finds what was appended
 // since the caller last wrote its memory down. The format is described in
-// docs/format.md.
+// docs/reference/format.md.
 //
 // There are two streams, so that syncing one does not wait for the other:
 // Pooled chunks must be durable before they are named, Resident ones are

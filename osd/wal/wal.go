@@ -10,7 +10,7 @@
 // Segment files are zero-filled once and then overwritten in place, which syncs
 // about twice as fast as a growing file. The checksum of a record covers its
 // position, so what an earlier use of the file left behind is never taken for a
-// record. The format is described in docs/format.md.
+// record. The format is described in docs/reference/format.md.
 //
 // All methods may be called from any goroutine.
 package wal

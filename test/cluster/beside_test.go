@@ -33,7 +33,7 @@ var (
 // turns with what else there is: ext4, ext4 with synchronous directories, go-fuse's
 // loopback, ceph-fuse and GlusterFS, all on one disk, and the cluster also while another
 // host works in the same accounts. It prints what
-// docs/performance.md has.
+// docs/reference/performance.md has.
 func TestBeside(t *testing.T) {
 	c := newCluster(t, 3)
 	c.healthy(3)

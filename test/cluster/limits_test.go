@@ -15,7 +15,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-// extremes fills an account with input at and beyond the limits in docs/format.md.
+// extremes fills an account with input at and beyond the limits in docs/reference/format.md.
 type extremes struct {
 	t   *testing.T
 	dir string

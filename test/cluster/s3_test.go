@@ -70,14 +70,14 @@ func TestGateways(t *testing.T) {
 	if err := json.Unmarshal([]byte(c.run("s3", "user", "create", "--format", "json", "--conf", c.admin, "alice")), &key); err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := os.ReadFile("../../docs/haproxy.cfg")
+	cfg, err := os.ReadFile("../../docs/guides/haproxy.cfg")
 	if err != nil {
 		t.Fatal(err)
 	}
 	text, front := string(cfg), harness.FreePort(t)
 	set := func(old, addr string) {
 		if !strings.Contains(text, old) {
-			t.Fatalf("docs/haproxy.cfg has no %s", old)
+			t.Fatalf("docs/guides/haproxy.cfg has no %s", old)
 		}
 		text = strings.ReplaceAll(text, old, addr)
 	}

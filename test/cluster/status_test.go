@@ -30,7 +30,7 @@ func (c *cluster) checkMetrics() {
 			c.t.Errorf("the metrics lack %s", line)
 		}
 	}
-	manual, err := os.ReadFile("../../docs/monitoring.md")
+	manual, err := os.ReadFile("../../docs/guides/monitoring.md")
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func (c *cluster) checkMetrics() {
 		shown[m[1]] = true
 	}
 	if !maps.Equal(told, shown) {
-		c.t.Errorf("docs/monitoring.md names %v, there are %v", told, shown)
+		c.t.Errorf("docs/guides/monitoring.md names %v, there are %v", told, shown)
 	}
 }
 

@@ -212,7 +212,7 @@ func (c *cluster) checkMountMetrics(addr string) {
 	if regexp.MustCompile(`(?m)^pillarbox_client_cache_hits_total\{what="names"\} 0$`).MatchString(text) {
 		c.t.Error("no name was found in the client's cache")
 	}
-	manual, err := os.ReadFile("../../docs/monitoring.md")
+	manual, err := os.ReadFile("../../docs/guides/monitoring.md")
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func (c *cluster) checkMountMetrics(addr string) {
 	}
 	slices.Sort(told)
 	if list := slices.Sorted(maps.Keys(shown)); !slices.Equal(told, list) {
-		c.t.Errorf("docs/monitoring.md names %v, there are %v", told, list)
+		c.t.Errorf("docs/guides/monitoring.md names %v, there are %v", told, list)
 	}
 }
 

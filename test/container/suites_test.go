@@ -37,7 +37,7 @@ var suites = []suite{{
 	edit:       "cat pillarbox/mailu.conf >>overrides/dovecot/dovecot.conf",
 }}
 
-// TestSuites follows the recipes of docs/containers.md with the files in deploy/suites.
+// TestSuites follows the recipes of docs/guides/containers.md with the files in deploy/suites.
 func TestSuites(t *testing.T) {
 	harness.Long(t)
 	engine := startEngine(t)

@@ -52,7 +52,7 @@ func TestWalkthroughBucketRepair(t *testing.T) {
 	s3 := harness.MinIO(t)
 	s, mail := newBucketSite(t, s3, "s1", "mx1", "s2"), &ledger{}
 	s1, mx, s2 := s.hosts["s1"], s.hosts["mx1"], s.hosts["s2"]
-	w := openWalkthrough(t, "bucket-repair.md", s.hosts)
+	w := openWalkthrough(t, "recovery.md", s.hosts)
 	s1.run("mkdir /backup; " + newServer + withBucket + " --backup /backup")
 	mx.copySecrets(s1)
 	s2.copySecrets(s1)
@@ -87,7 +87,7 @@ func TestWalkthroughBucketRepair(t *testing.T) {
 	w.follow("2. Remove the messages that have no copy", "mdbox")
 	s1.run(checkMdbox)
 	s1.refuses("pillarbox setup"+withBucket, "add --adopt")
-	w.follow("3. Start log shipping again", "How you know that it worked")
+	w.follow("3. Start log shipping again", "4. Check the bucket")
 	mail.deliverDuring(mx, func() {})
 	if out := s1.run("pillarbox setup --dry-run --adopt" + withBucket); strings.Contains(out, "delete") {
 		t.Errorf("--adopt would delete an intact log:\n%s", out)
@@ -101,7 +101,7 @@ func TestWalkthroughBucketRepair(t *testing.T) {
 	s2.run(newServer + withBucket + " --restore --force --allow-uid-reuse; test $(cat /mail/example.org/u9/Maildir/cur/* | base64 -d | wc -c) = 150000")
 	s2.startMailServers()
 	mail.check(s2)
-	w.finish()
+	w.finish(lostSiteSections...)
 }
 
 func TestAdoptRepairsPartOfLog(t *testing.T) {

@@ -27,7 +27,7 @@ ldd $servers/usr/sbin/exim4 | awk '$2 == "=>" { print $3 }' | xargs cp -t $to/us
 cp -a $cache/dovecot24 $to/opt
 `
 
-// doctorSettings follows docs/mail-servers.md, except for the outage settings.
+// doctorSettings follows docs/guides/mail-servers.md, except for the outage settings.
 const doctorSettings = `
 cd /root; echo 127.0.0.1 localhost s1 >/etc/hosts; sh postinstall.sh
 useradd --uid 5000 vmail; useradd --system Debian-exim

@@ -126,6 +126,12 @@ for n in 1, 2, 3:
 	w.finish()
 }
 
+// lostSiteSections are the sections of recovery.md that TestWalkthroughBucketRepair leaves out.
+var lostSiteSections = []string{
+	"1. Find the backup", "2. Restore the store", "3. Mount the store", "4. Start the mail servers",
+	"5. Resume the backups", "6. Check the site",
+}
+
 func followLostSite(lost, h *host) {
 	lost.run("systemctl start pillarbox-backup")
 	lostUID := lost.sendToAlice("Lost")
@@ -133,14 +139,13 @@ func followLostSite(lost, h *host) {
 	h.copyFrom(lost, "/media/usb")
 	lost.init.Kill()
 
-	w := h.openWalkthrough("lost-site.md")
-	w.follow("1. Find the backup", "2. Restore the store", "3. Mount the store", "4. Start the mail servers",
-		"5. Resume the backups", "How you know that it worked")
+	w := h.openWalkthrough("recovery.md")
+	w.follow(lostSiteSections...)
 	if uid := h.sendToAlice("New"); uid <= lostUID {
 		h.t.Errorf("a new message has the UID %d, but a lost one had %d", uid, lostUID)
 	}
 	h.expectSubjects("INBOX", "Hello, New")
 	h.expectSubjects("Invoices", "Invoice 1, Invoice 2, Invoice 3")
 	h.run("systemctl is-active pillarbox-backup.timer; systemctl start pillarbox-backup")
-	w.finish()
+	w.save()
 }

@@ -62,14 +62,14 @@ func TestWalkthroughUpgrade(t *testing.T) {
 	mail.check(s.hosts["s2"])
 	w.finish()
 
-	readme := s1.openWalkthrough("../README.md")
+	readme := s1.openWalkthrough("../../README.md")
 	readme.follow("Pillarbox")
 	readme.finish()
 
 	s.restoreOntoOneServer(mail)
 }
 
-// restoreOntoOneServer follows the advice of docs/lost-site.md for an encrypted site with several servers.
+// restoreOntoOneServer follows the advice of docs/guides/recovery.md#restore-a-lost-site for an encrypted site with several servers.
 func (s *site) restoreOntoOneServer(mail *ledger) {
 	s3, s4 := s.addServer("s3"), s.addServer("s4")
 	s3.copyFrom(s.hosts["s1"], "/backup")

@@ -16,7 +16,7 @@ KillMode=mixed
 WantedBy=multi-user.target
 `
 
-// TestPackagedUnits follows docs/manual-setup.md under a real systemd.
+// TestPackagedUnits follows docs/guides/manual-setup.md under a real systemd.
 func TestPackagedUnits(t *testing.T) {
 	harness.Long(t)
 	deb := buildPackage(t)
@@ -63,7 +63,7 @@ func migrateToPackage(h *host) {
 	h.run("/root/old/usr/bin/pillarbox fsck --data /var/lib/pillarbox")
 }
 
-// backupByTimer follows docs/backup.md, with a schedule that is due at once.
+// backupByTimer follows docs/guides/backup.md, with a schedule that is due at once.
 func backupByTimer(h *host) {
 	h.run(`dpkg -i /root/1.0.deb; cd /etc/pillarbox
 		mkdir -p /mail /backup/mail; pillarbox key create --key-file mail.keys

@@ -58,7 +58,7 @@ func stable(output string) string {
 	return padding.ReplaceAllString(varying.ReplaceAllString(output, "*"), " ")
 }
 
-const manualDir = "../../docs/"
+const manualDir = "../../docs/guides/"
 
 // lockManual keeps the tests in other processes from reading or writing a page until unlock is called.
 func lockManual(t *testing.T) (unlock func()) {

@@ -17,12 +17,12 @@ import (
 )
 
 var (
-	// pagePath matches the path of a manual page in a comment, message or test.
-	pagePath = regexp.MustCompile(`\bdocs/[\w/-]+\.md\b`)
+	// pagePath matches the path of a manual page, with any anchor, in a comment, message or test.
+	pagePath = regexp.MustCompile(`\bdocs/[\w/-]+\.md\b(#[\w-]+)?`)
 	// notInAnchor matches the characters that GitHub drops from a heading's anchor.
 	notInAnchor = regexp.MustCompile(`[^\pL\pN_ -]`)
 	// sourceTypes are the extensions of the files that may name a page.
-	sourceTypes = []string{".go", ".yml", ".yaml", ".service", ".timer", ".sh", ".toml"}
+	sourceTypes = []string{".go", ".yml", ".yaml", ".service", ".timer", ".sh", ".toml", ".conf", ".cf"}
 )
 
 // page holds the anchors and link destinations of a Markdown file.
@@ -79,6 +79,7 @@ func brokenReferences(t *testing.T, root fs.FS) []string {
 	t.Helper()
 	var broken []string
 	pages := map[string]page{}
+	named := map[string][]string{} // by source file
 	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -99,11 +100,7 @@ func brokenReferences(t *testing.T, root fs.FS) []string {
 			pages[name] = parsePage(text)
 			return err
 		}
-		for _, named := range pagePath.FindAllString(string(text), -1) {
-			if _, err := fs.Stat(root, named); err != nil {
-				broken = append(broken, name+": "+named)
-			}
-		}
+		named[name] = pagePath.FindAllString(string(text), -1)
 		return err
 	})
 	if err != nil || len(pages) == 0 {
@@ -113,6 +110,13 @@ func brokenReferences(t *testing.T, root fs.FS) []string {
 		for _, link := range p.links {
 			if !resolves(root, pages, name, link) {
 				broken = append(broken, name+": "+link)
+			}
+		}
+	}
+	for name, paths := range named {
+		for _, p := range paths {
+			if !resolves(root, pages, ".", p) {
+				broken = append(broken, name+": "+p)
 			}
 		}
 	}
@@ -126,16 +130,34 @@ func TestReferencesResolve(t *testing.T) {
 	}
 }
 
+func TestIndexListsEveryPage(t *testing.T) {
+	manual := os.DirFS("../../docs")
+	index, err := fs.ReadFile(manual, "README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages, err := fs.Glob(manual, "*/*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("found %d pages: %v", len(pages), err)
+	}
+	links := parsePage(index).links
+	for _, name := range pages {
+		if path.Dir(name) != "design" && !slices.Contains(links, name) {
+			t.Errorf("docs/README.md does not list %s", name)
+		}
+	}
+}
+
 func TestBrokenReferencesAreFound(t *testing.T) {
 	got := brokenReferences(t, fstest.MapFS{
 		"README.md": {Data: []byte("[a](docs/a.md#pool_full-and-df) [b](docs/a.md#again-1) [c](https://example.org/x.md)\n" +
 			"[d](docs/gone.md) ![e](gone.png) `[f](code.md)`\n\n| A | B |\n|---|---|\n| [g](docs/a.md#comment) | |\n")},
 		"docs/a.md": {Data: []byte("# POOL_FULL, and `df`\n\n## Again\n\n## Again\n\n```\n# comment\n```\n\n[h](../README.md) [i](#gone)\n")},
-		"main.go":   {Data: []byte("// See docs/a.md and docs/design/gone.md.\n")},
+		"main.go":   {Data: []byte("// See docs/a.md, docs/a.md#again, docs/a.md#gone and docs/design/gone.md.\n")},
 	})
 	want := []string{
 		"README.md: docs/a.md#comment", "README.md: docs/gone.md", "README.md: gone.png",
-		"docs/a.md: #gone", "main.go: docs/design/gone.md",
+		"docs/a.md: #gone", "main.go: docs/a.md#gone", "main.go: docs/design/gone.md",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

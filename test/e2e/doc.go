@@ -3,7 +3,7 @@
 //
 // Each test makes its own store, users' directories and servers, in a directory
 // of its own and on free ports of 127.0.0.1, and ends them in t.Cleanup. A
-// server's configuration is built in the file named after it; docs/mail-servers.md
+// server's configuration is built in the file named after it; docs/guides/mail-servers.md
 // shows the same settings. With PILLARBOX_TEST_PLAIN=1 a plain directory takes
 // the mount's place: what fails there too is not the store's fault.
 //

@@ -21,7 +21,7 @@ const (
 	exitDamaged = 9
 )
 
-// lossDrill breaks the disks of a grown site, and repairs it as docs/recovery.md describes.
+// lossDrill breaks the disks of a grown site, and repairs it as docs/guides/recovery.md describes.
 type lossDrill struct{ *grownSite }
 
 func startLossDrill(t *testing.T) lossDrill {

@@ -32,7 +32,7 @@ func lostServerReturns(t *testing.T, startS3 func(testing.TB) *harness.S3Server)
 		})
 		b.serve(g)
 		g.wantAllMail("after the restore")
-		g.servers["s1"].dovecot.doveadm(t, "force-resync", "-u", mdboxUser, "INBOX") // see docs/bucket.md
+		g.servers["s1"].dovecot.doveadm(t, "force-resync", "-u", mdboxUser, "INBOX") // see docs/guides/bucket.md
 	}
 	g.awaitShipped()
 	g.admin(g.withAccess("verify", "--conf", g.Admin, coldPool)...)

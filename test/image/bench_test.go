@@ -38,7 +38,7 @@ func rate(t *testing.T, d *device, job ...string) float64 {
 
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
-// TestBench prints the table of docs/performance.md.
+// TestBench prints the table of docs/reference/performance.md.
 func TestBench(t *testing.T) {
 	local := filepath.Join(t.TempDir(), "local")
 	must(t, os.WriteFile(local, nil, 0o600))

@@ -89,6 +89,8 @@ func TestInstallIntoPrefix(t *testing.T) {
 		t.Errorf("groff:\n%s", warnings)
 	}
 
+	output(t, exec.Command("diff", "-r", "--exclude=*.go", "../../docs", prefix+"/share/doc/pillarbox/docs"))
+
 	completed := output(t, exec.Command("bash", "-c", `. "$0/share/bash-completion/completions/pillarbox"
 		COMP_WORDS=(pillarbox osd --inst /ignored) COMP_CWORD=2; _pillarbox "$0/bin/pillarbox"; echo "${COMPREPLY[@]}"`, prefix))
 	if completed != "--instance\n" {
@@ -115,7 +117,7 @@ func TestInstallIntoDestdir(t *testing.T) {
 
 // The end-to-end tests run the manual's configurations, so the examples must repeat them.
 func TestExamplesMatchManual(t *testing.T) {
-	manual := read(t, "../../docs/mail-servers.md")
+	manual := read(t, "../../docs/guides/mail-servers.md")
 	names := filesBelow(t, "../../deploy/examples")
 	if len(names) == 0 {
 		t.Fatal("no examples")

@@ -14,7 +14,7 @@ const (
 	alertRules = "../../deploy/monitoring/alerts.yml"
 	alertTests = "testdata/alerts_test.yml"
 	dashboard  = "../../deploy/monitoring/grafana.json"
-	manual     = "../../docs/monitoring.md"
+	manual     = "../../docs/guides/monitoring.md"
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Suite(m.Run, "prometheus", "promtool")) }

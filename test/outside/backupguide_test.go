@@ -14,7 +14,7 @@ import (
 func TestBackupGuideOnBucket(t *testing.T) {
 	b := newLockedBucket(t)
 	v := newVault(t, "s3", b.settings)
-	page, err := os.ReadFile("../../docs/backup.md")
+	page, err := os.ReadFile("../../docs/guides/backup.md")
 	v.must(err)
 	host, err := os.Hostname()
 	v.must(err)

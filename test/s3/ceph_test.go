@@ -19,7 +19,7 @@ import (
 var each = flag.Duration("each", 4*time.Second, "how long each of three measurements of a row takes")
 
 // TestBesideCeph measures both gateways in turns, on one disk, and prints what
-// docs/s3.md has.
+// docs/guides/s3.md has.
 func TestBesideCeph(t *testing.T) {
 	theirs := harness.StartCeph(t, false)
 	ours := newSite(t)

@@ -96,7 +96,7 @@ func (b *benchBucket) pageTime(query string, n int) time.Duration {
 	return took
 }
 
-// TestBenchListings prints the table of S3 listings in docs/performance.md.
+// TestBenchListings prints the table of S3 listings in docs/reference/performance.md.
 func TestBenchListings(t *testing.T) {
 	addr := harness.FreePort(t)
 	node := harness.Start(t, harness.Options{Args: []string{"--s3", addr}})

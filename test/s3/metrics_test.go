@@ -12,7 +12,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-// TestMetrics: the metrics tell what happened, and docs/monitoring.md names
+// TestMetrics: the metrics tell what happened, and docs/guides/monitoring.md names
 // those that there are, and no others.
 func TestMetrics(t *testing.T) {
 	addr := harness.FreePort(t)
@@ -43,7 +43,7 @@ func TestMetrics(t *testing.T) {
 			t.Errorf("missing: %s", line)
 		}
 	}
-	manual, err := os.ReadFile("../../docs/monitoring.md")
+	manual, err := os.ReadFile("../../docs/guides/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestMetrics(t *testing.T) {
 	table := regexp.MustCompile(`(?m)^.*(\| (mon|mon of two sites|replicate|osd|cluster's mount) \||\| (up|mount) with |pillarbox_(pool|ship)_).*$`).ReplaceAllString(in(string(manual), "| metric |", "\n\n"), "")
 	told, shown := names("`(pillarbox_[a-z0-9_]+)`", table), names(`(?m)^# TYPE (pillarbox_\S+) `, text)
 	if !slices.Equal(told, shown) {
-		t.Errorf("docs/monitoring.md names %v, there are %v", told, shown)
+		t.Errorf("docs/guides/monitoring.md names %v, there are %v", told, shown)
 	}
 }
 

@@ -92,7 +92,7 @@ func (s *site) httpGet(url, token string) (status int, body string) {
 	return res.StatusCode, string(data)
 }
 
-// TestSwiftCommand runs the commands of docs/s3.md, and compares Swift, S3 and the mount.
+// TestSwiftCommand runs the commands of docs/guides/s3.md, and compares Swift, S3 and the mount.
 func TestSwiftCommand(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "access.log")
 	s := newSite(t, "--s3-access-log", log)

@@ -37,7 +37,7 @@ type pair[T usage | *store | float64 | time.Duration] [2]T
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-// TestScale prints the table of docs/performance.md. Both stores run at the same time and
+// TestScale prints the table of docs/reference/performance.md. Both stores run at the same time and
 // receive the same requests, so that other load on the machine affects them equally.
 func TestScale(t *testing.T) {
 	if *accounts < 1 || *messages < 1 || *messages%*accounts != 0 || *factor < 1 || *operations < 1 || *rounds < 1 || *idleTime <= 0 {

@@ -19,7 +19,7 @@ var rounds = flag.Int("rounds", 5, "how often to measure each speed")
 
 func released(t *testing.T) string { return harness.ReleasedBinary(t, "4c32eff") }
 
-// TestBenchSpace prints the table of docs/performance.md.
+// TestBenchSpace prints the table of docs/reference/performance.md.
 func TestBenchSpace(t *testing.T) {
 	corpus, encoded := realMail(t), attachments(200)
 	table := "| Disk bytes per byte of mail | Real mail | Base64 attachments |\n|---|--:|--:|\n"

@@ -1,3 +1,3 @@
 // Package space measures the disk space that mail takes. Its tests check the limits
-// that docs/performance.md states, and `make bench-space` prints the figures.
+// that docs/reference/performance.md states, and `make bench-space` prints the figures.
 package space

@@ -9,7 +9,7 @@ import (
 	"pillarbox/objstore"
 )
 
-var errOlderStore = fmt.Errorf("the store still runs an older release than this command; restart or reload it with this release first, see docs/upgrading.md: %w", objstore.NotPermitted)
+var errOlderStore = fmt.Errorf("the store still runs an older release than this command; restart or reload it with this release first, see docs/guides/upgrading.md: %w", objstore.NotPermitted)
 
 // UpgradeStatus says what keeps the store from this release's formats.
 func (s *Store) UpgradeStatus(ctx context.Context) (moncmd.Upgrade, error) {

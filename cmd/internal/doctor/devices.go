@@ -31,7 +31,7 @@ func (h *Host) checkReplicaDisks(st *mon.Status, r *Result) {
 			for _, other := range earlier {
 				r.examined("each has its own disks")
 				if disk, err := mountpoint.SharedDisk(other, dir); !r.failed(err) && disk != "" {
-					r.advise("Move one of them to another disk, or add a server (docs/cluster.md).", "%s and %s hold replicas of the same mail, but both are on %s.", other, dir, disk)
+					r.advise("Move one of them to another disk, or add a server (docs/guides/cluster.md).", "%s and %s hold replicas of the same mail, but both are on %s.", other, dir, disk)
 				}
 			}
 		}

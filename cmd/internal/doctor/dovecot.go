@@ -94,14 +94,14 @@ func (h *Host) checkDovecotSettings(ctx context.Context, d *dovecot.Settings, r 
 	}
 }
 
-const pointDovecot = "Point Dovecot at the mount (docs/mail-servers.md)."
+const pointDovecot = "Point Dovecot at the mount (docs/guides/mail-servers.md)."
 
 // unprotected reports files outside the store that Dovecot cannot rebuild.
 func unprotected(p dovecot.Path) Finding {
 	contents := map[dovecot.Kind]string{dovecot.Alt: "older mail", dovecot.Attachments: "attachments", dovecot.Sieve: "Sieve scripts"}
 	return Finding{
 		Problem: fmt.Sprintf("Dovecot keeps %s in %s (%s), outside the store and its backups.", cmp.Or(contents[p.Kind], "flags or UIDs"), p.Path, p.Setting),
-		Advice:  "Stop Dovecot, move the files into the store (docs/import.md), and change the path on all hosts.",
+		Advice:  "Stop Dovecot, move the files into the store (docs/guides/import.md), and change the path on all hosts.",
 	}
 }
 

@@ -181,7 +181,7 @@ func (h *Host) checkExim(_ context.Context, r *Result) {
 	}
 }
 
-// eximGuard returns the router of docs/mail-servers.md, with its line ends escaped for sed.
+// eximGuard returns the router of docs/guides/mail-servers.md, with its line ends escaped for sed.
 func eximGuard(name, point string) string {
 	return name + `:\n  driver = redirect\n  condition = ${if !match{${readfile{/proc/self/mounts}}}{ ` + point +
 		` fuse.pillarbox }}\n  allow_defer\n  data = :defer: mail store is not mounted\n`

@@ -48,7 +48,7 @@ func (d eximDriver) defers(statuses ...string) bool {
 
 func (d eximDriver) checkLDA(r *Result) {
 	r.examined("the transport %s", d.name)
-	const advice = "Deliver over LMTP, or copy the manual's command and temp_errors (docs/mail-servers.md#exim-with-dovecot-lda). Then reload Exim."
+	const advice = "Deliver over LMTP, or copy the manual's command and temp_errors (docs/guides/mail-servers.md#exim-with-dovecot-lda). Then reload Exim."
 	switch {
 	case d.has("ignore_status"):
 		r.advise("Remove ignore_status, and reload Exim.", "Exim's transport %s discards mail that dovecot-lda cannot store.", d.name)

@@ -7,7 +7,7 @@ import (
 )
 
 func TestEximLDAProtection(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/mail-servers.md")
+	manual, err := os.ReadFile("../../../docs/guides/mail-servers.md")
 	if err != nil {
 		t.Fatal(err)
 	}

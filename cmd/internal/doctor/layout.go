@@ -180,7 +180,7 @@ func (m *mount) misplaced(source, path string, layout objstore.AccountLayout) (_
 		f := wrongDepth(source, path, depth, layout.Depth)
 		if hashedDepth == layout.Depth {
 			f.Advice = fmt.Sprintf("Run 'pillarbox hashed-homes enable %s', so that one-character directories do not count. "+
-				"Existing accounts stay as they are (docs/planning.md#hashed-homes).", m.point)
+				"Existing accounts stay as they are (docs/guides/planning.md#hashed-homes).", m.point)
 		}
 		return f, depth != layout.Depth
 	}
@@ -192,7 +192,7 @@ func (m *mount) misplaced(source, path string, layout objstore.AccountLayout) (_
 	case exists && hashedDepth == layout.Depth:
 		return Finding{
 			Problem: fmt.Sprintf("%s has a home (%s) that is not an account, because it or a directory above it was created before hashed homes were enabled.", source, path),
-			Advice:  "Rename the account above the home, copy the homes back to their paths, and remove the renamed account (docs/planning.md#hashed-homes).",
+			Advice:  "Rename the account above the home, copy the homes back to their paths, and remove the renamed account (docs/guides/planning.md#hashed-homes).",
 		}, true
 	}
 	return wrongDepth(source, path, hashedDepth, layout.Depth), hashedDepth != layout.Depth
@@ -205,6 +205,6 @@ func wrongDepth(source, path string, depth, want int) Finding {
 	}
 	return Finding{
 		Problem: fmt.Sprintf("%s has a home at depth %d (%s), but the volume depth is %d. %s", source, depth, path, want, effect),
-		Advice:  fmt.Sprintf("Put the homes at depth %d, or import the mail into a new store with volume-depth %d (docs/planning.md).", want, depth),
+		Advice:  fmt.Sprintf("Put the homes at depth %d, or import the mail into a new store with volume-depth %d (docs/guides/planning.md).", want, depth),
 	}
 }

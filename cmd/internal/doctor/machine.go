@@ -38,7 +38,7 @@ func judgeClock(maxError time.Duration, r *Result) {
 	}
 }
 
-// memoryNeed follows docs/planning.md.
+// memoryNeed follows docs/guides/planning.md.
 func (s *service) memoryNeed() (need uint64, err error) {
 	size := func(key string) uint64 {
 		if s.get(key) == "" {

@@ -169,7 +169,7 @@ func (h *Host) checkNamespace(pid int, r *Result) error {
 			r.unknown("%s: %v", path, err)
 		case pid != os.Getpid() && mountpoint.IsDead(e.Point): // a copy of a mount that is reported already
 		case pid != os.Getpid():
-			r.advise(fmt.Sprintf("Restart its container or service; 'systemctl status %d' names it. Bind the mount point's parent with rslave propagation (docs/mail-servers.md).", pid),
+			r.advise(fmt.Sprintf("Restart its container or service; 'systemctl status %d' names it. Bind the mount point's parent with rslave propagation (docs/guides/mail-servers.md).", pid),
 				"Process %d has a dead mount on %s.", pid, e.Point)
 		case m != nil && m.Unit.loaded():
 			r.fix(program.Line("systemctl restart %s", m.Unit.name()), "The mount %s is dead.", e.Point)

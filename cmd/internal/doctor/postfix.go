@@ -104,7 +104,7 @@ func (h *Host) checkPostfix(ctx context.Context, r *Result) {
 }
 
 const (
-	importFirst   = "First move any mail that is there into the store (docs/import.md)."
+	importFirst   = "First move any mail that is there into the store (docs/guides/import.md)."
 	reloadPostfix = "if postfix status; then postfix reload; fi" // on Debian 12, postfix.service may be inactive while Postfix runs
 	outageRule    = `/^5(\.[23]\.0 maildir delivery failed.*)/ 4$1`
 )

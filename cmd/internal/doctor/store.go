@@ -181,7 +181,7 @@ func (h *Host) severalMailHosts(ctx context.Context, m *mount) (bool, error) {
 func (s store) reportCodes(prefix string, r *Result) {
 	for _, c := range s.status.Checks {
 		if strings.HasPrefix(c.Code, prefix) {
-			r.advise(fmt.Sprintf("Run 'pillarbox health detail %s', and see docs/health.md#%s.", s.argument, strings.ToLower(c.Code)), "%s: %s", c.Code, c.Summary)
+			r.advise(fmt.Sprintf("Run 'pillarbox health detail %s', and see docs/reference/health.md#%s.", s.argument, strings.ToLower(c.Code)), "%s: %s", c.Code, c.Summary)
 		}
 	}
 }

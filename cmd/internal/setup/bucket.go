@@ -84,7 +84,7 @@ func (m *machine) findBucket(ctx context.Context) error {
 			return nil
 		}
 	case known != nil:
-		return fault.Damaged.Errorf("the bucket of %s has lost its owner marker; see docs/bucket-repair.md", file)
+		return fault.Damaged.Errorf("the bucket of %s has lost its owner marker; see docs/guides/recovery.md#repair-a-bucket", file)
 	case m.cm.HasOutside():
 		return fault.Usage.Errorf("%s does not describe this cluster's bucket; copy the pool file from a server", file)
 	case m.joining || !m.server:

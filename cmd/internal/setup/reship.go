@@ -54,7 +54,7 @@ func (m *machine) chooseReshipping(ctx context.Context) error {
 func (m *machine) checkNeverShipped(ctx context.Context) error {
 	st, err := call(ctx, m.cluster, monop.Status, moncmd.None{})
 	if err == nil && st.Shipping != nil && !st.Shipping.AsOf.IsZero() {
-		return fault.Damaged.Errorf("the bucket of %s has lost the shipped log; undelete its objects, or add --adopt; see docs/bucket-repair.md", m.opt.Bucket)
+		return fault.Damaged.Errorf("the bucket of %s has lost the shipped log; undelete its objects, or add --adopt; see docs/guides/recovery.md#repair-a-bucket", m.opt.Bucket)
 	}
 	return err
 }

@@ -38,7 +38,7 @@ func (m *machine) awaitRestorable(ctx context.Context) error {
 		err = restore.CheckMetadata(ctx, m.opt.Bucket, m.opt.KeyFile)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot read the shipped log back: %w; see docs/bucket-repair.md", err)
+		return fmt.Errorf("cannot read the shipped log back: %w; see docs/guides/recovery.md#repair-a-bucket", err)
 	}
 	return nil
 }

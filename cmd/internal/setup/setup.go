@@ -99,7 +99,7 @@ func (m *machine) findCluster(ctx context.Context) (err error) {
 		m.founding = true // its monitor has never run
 	case isMember:
 		if m.cm, err = m.cluster.readMap(ctx); errors.Is(err, objstore.NotPermitted) {
-			return fmt.Errorf("this host belongs to a cluster that refuses it: %w; if it was retired, first follow \"Start over\" in docs/cluster.md", err)
+			return fmt.Errorf("this host belongs to a cluster that refuses it: %w; if it was retired, first follow \"Start over\" in docs/guides/cluster.md", err)
 		} else if err != nil {
 			return fmt.Errorf("this host belongs to a cluster that it cannot use: %w; check 'systemctl status pillarbox-mon' on the servers", err)
 		}

@@ -89,7 +89,7 @@ func (v *verifier) checkShipped(ctx context.Context, store pool.Store) error {
 	case unsent != nil:
 		return errors.Join(err, fmt.Errorf("cannot update the health of the shipped data: %w", unsent))
 	case errors.Is(err, ship.ErrEmpty):
-		return fmt.Errorf("pool %s has lost the shipped log; see docs/bucket-repair.md", v.pool.Name)
+		return fmt.Errorf("pool %s has lost the shipped log; see docs/guides/recovery.md#repair-a-bucket", v.pool.Name)
 	case damage.Repair:
 		return fmt.Errorf("%w; log shipping will upload the store again, and health shows POOL_UNRESTORABLE until then", err)
 	}

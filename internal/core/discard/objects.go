@@ -20,7 +20,7 @@ type Job struct {
 	objects *regexp.Regexp
 }
 
-// Patterns for the names of objects; see docs/format.md.
+// Patterns for the names of objects; see docs/reference/format.md.
 const (
 	body       = `[0-9a-f]{2}/[0-9a-f]{16}-`
 	shippedLog = `meta/[0-9a-f]{8}/[cr]`

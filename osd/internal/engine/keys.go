@@ -112,7 +112,7 @@ type storeRecord struct {
 	Map    *objstore.Map `json:"map"`
 }
 
-// diskFormat is the version of everything an OSD writes; see docs/format.md.
+// diskFormat is the version of everything an OSD writes; see docs/reference/format.md.
 const diskFormat = 5
 
 // format returns the oldest version that describes the database, so that an older

@@ -10,7 +10,7 @@ import (
 	"pillarbox/osd/internal/replica"
 )
 
-// Key prefixes; docs/format.md describes the records.
+// Key prefixes; docs/reference/format.md describes the records.
 const (
 	lanes     = replica.SitePrefix + "l"
 	stages    = replica.SitePrefix + "s"

@@ -13,7 +13,7 @@ import (
 	"pillarbox/objstore"
 )
 
-// This file recognizes mail, which only a grant makes accessible. docs/s3.md
+// This file recognizes mail, which only a grant makes accessible. docs/guides/s3.md
 // states the rule. Reads enforce it in Bucket.load, writes in Guard.MayWrite.
 
 // ErrMail reports a file that is hidden from the caller. It wraps NotFound
