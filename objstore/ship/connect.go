@@ -29,9 +29,14 @@ func (s *Shipper) connect(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := unmarkMoved(ctx, s.opt.Store, s.opt.State.Epoch); err != nil {
+	if err := s.continueLog(ctx); err != nil {
 		return err
 	}
+	return unmarkMoved(ctx, s.opt.Store, s.opt.State.Epoch) // last, so that an old copy leaves the mark
+}
+
+// continueLog fails unless this store has everything that the pool's log has.
+func (s *Shipper) continueLog(ctx context.Context) error {
 	man, err := s.sealer.getManifest(ctx, s.opt.Store, s.opt.State.Epoch)
 	if s.copier == nil && s.opt.Chunks != nil && (s.copying() || err == nil && man.Copies != "") {
 		s.copier = &copier{src: s.opt.Chunks, store: s.opt.Store, sealer: s.sealer, log: s.log}

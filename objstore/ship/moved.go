@@ -19,25 +19,22 @@ func movedName(epoch uint32) string { return fmt.Sprintf(Prefix+"%08x/moved", ep
 
 // MarkMoved records in a pool, if it has a log, that its store now ships elsewhere. That store still
 // has bodies here, but would not notice a takeover. The mark ends when a shipper continues the log.
-func MarkMoved(ctx context.Context, store pool.Store) error {
-	epoch, _, err := newestMark(ctx, store)
-	if err != nil || epoch == 0 {
-		return err
-	}
-	return store.Put(ctx, movedName(epoch), []byte{movedAway})
-}
-
-// HasMoved reports whether MarkMoved has marked the pool's log.
-func HasMoved(ctx context.Context, store pool.Store) (bool, error) {
+func MarkMoved(ctx context.Context, store pool.Store) (hasLog bool, _ error) {
 	epoch, _, err := newestMark(ctx, store)
 	if err != nil || epoch == 0 {
 		return false, err
 	}
-	return isMoved(ctx, store, epoch)
+	return true, store.Put(ctx, movedName(epoch), []byte{movedAway})
+}
+
+// HasLog reports whether any store has shipped to a pool.
+func HasLog(ctx context.Context, store pool.Store) (bool, error) {
+	epoch, _, err := newestMark(ctx, store)
+	return epoch != 0, err
 }
 
 // HasMoved reports whether the store now ships to another pool.
-func (f *Found) HasMoved(ctx context.Context) (bool, error) { return HasMoved(ctx, f.store) }
+func (f *Found) HasMoved(ctx context.Context) (bool, error) { return isMoved(ctx, f.store, f.newest) }
 
 func isMoved(ctx context.Context, store pool.Store, epoch uint32) (bool, error) {
 	state := []byte{0}

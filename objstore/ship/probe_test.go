@@ -2,6 +2,7 @@ package ship
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,8 +42,21 @@ func TestProbeFindsRunningOwner(t *testing.T) {
 			if moved, err := find().HasMoved(ctx); err != nil || moved != want {
 				t.Errorf("moved is %v, %v", moved, err)
 			}
-			must(t, MarkMoved(ctx, b.store))
+			_, err := MarkMoved(ctx, b.store)
+			must(t, err)
 		}
+		oldCopy, err := LoadState(b.dir)
+		must(t, err)
+		oldCopy.Forked = true
+		s = b.start(func(o *Options) { o.State = oldCopy })
+		time.Sleep(time.Minute)
+		_, refusal := s.Health()
+		_ = s.Close() // it repeats the refusal
+		if moved, err := find().HasMoved(ctx); err != nil || !moved || !errors.Is(refusal, ErrAhead) {
+			t.Errorf("after an old copy's start (%v), moved is %v, %v", refusal, moved, err)
+		}
+		oldCopy.Forked = false
+		must(t, oldCopy.Save())
 		s = b.start(func(o *Options) { o.Every = time.Second })
 		b.src.change()
 		b.settle(s)
@@ -51,7 +65,7 @@ func TestProbeFindsRunningOwner(t *testing.T) {
 			t.Errorf("after the shipper's return, moved is %v, %v", moved, err)
 		}
 
-		_, err := find().ClaimForCluster(ctx, t.TempDir(), "cloud", "fsid")
+		_, err = find().ClaimForCluster(ctx, t.TempDir(), "cloud", "fsid")
 		must(t, err)
 		want("a cluster between two shippers", find(), true)
 		_, err = find().Claim(ctx, t.TempDir(), "cloud")

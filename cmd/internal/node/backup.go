@@ -65,8 +65,7 @@ func (m *mount) backupLocations(ctx context.Context, _ none) ([]accountkeys.Back
 	if m.Local != nil {
 		open = m.Local.OpenPool
 	}
-	former, err := shipping.FormerLogs(ctx, cm, files, open)
-	return append(list, former...), err
+	return shipping.AppendFormerLogs(ctx, list, cm, files, open)
 }
 
 func (m *mount) checkBackup(req adminapi.BackupRequest) error {

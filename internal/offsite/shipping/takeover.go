@@ -16,8 +16,8 @@ import (
 	"pillarbox/objstore/ship"
 )
 
-// AnswerProbes keeps a restore from taking over the destination until stop is called. It also marks
-// the earlier destinations, and stop waits briefly for that.
+// AnswerProbes keeps a restore from taking over the current or an earlier destination until stop is called.
+// It also marks the earlier ones, and stop waits briefly for that.
 func (s *Shipping) AnswerProbes(ctx context.Context, cm *objstore.Map, open poolconf.Opener) (stop func()) {
 	var running sync.WaitGroup
 	requests, abort := context.WithCancel(context.WithoutCancel(ctx))
@@ -28,7 +28,9 @@ func (s *Shipping) AnswerProbes(ctx context.Context, cm *objstore.Map, open pool
 			return err
 		}
 		if p.Name != cmp.Or(s.state, s.paused).Pool {
-			return ship.MarkMoved(requests, store)
+			if hasLog, err := ship.MarkMoved(requests, store); err != nil || !hasLog {
+				return err
+			}
 		}
 		ship.AnswerProbes(ctx, store, s.log)
 		return nil
@@ -55,20 +57,23 @@ func (s *Shipping) AnswerProbes(ctx context.Context, cm *objstore.Map, open pool
 	}
 }
 
-// FormerLogs describes the pools that still have a log, although the store ships elsewhere.
-// Their mail may need any master key.
-func FormerLogs(ctx context.Context, cm *objstore.Map, files poolconf.Files, open poolconf.Opener) (list []accountkeys.BackupLocation, _ error) {
+// AppendFormerLogs adds the pools that have a log and are not in the list. The store shipped to them
+// earlier, and their mail may need any master key.
+func AppendFormerLogs(ctx context.Context, list []accountkeys.BackupLocation, cm *objstore.Map, files poolconf.Files, open poolconf.Opener) ([]accountkeys.BackupLocation, error) {
 	for _, p := range poolsIn(cm, files) {
-		moved := false
+		path, hasLog := shippedPath+p.Name, false
+		if slices.ContainsFunc(list, func(l accountkeys.BackupLocation) bool { return l.Path == path }) {
+			continue
+		}
 		store, err := open(ctx, p)
 		if err == nil {
-			moved, err = ship.HasMoved(ctx, store)
+			hasLog, err = ship.HasLog(ctx, store)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("look for shipped data in pool %s: %w", p.Name, err)
 		}
-		if moved {
-			list = append(list, accountkeys.BackupLocation{Path: shippedPath + p.Name, Newest: time.Now()})
+		if hasLog {
+			list = append(list, accountkeys.BackupLocation{Path: path, Newest: time.Now()})
 		}
 	}
 	return list, nil
