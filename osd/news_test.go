@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"pillarbox/internal/core/simhook"
 	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
@@ -78,7 +80,12 @@ func TestSeenIsCommitted(t *testing.T) {
 // TestCommitsGoToWhomTheyNeed: an entry that somebody waits for goes to one of two followers, and to the other
 // together with those that follow; one that hears nothing any more is not waited for.
 func TestCommitsGoToWhomTheyNeed(t *testing.T) {
-	t.Parallel()
+	simhook.Prepare()
+	synctest.Test(t, commitsGoToWhomTheyNeed) // in real time, a slow machine would send more batches
+}
+
+func commitsGoToWhomTheyNeed(t *testing.T) {
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // for the timers of the stopped OSDs
 	f := newFabric(t, 3)
 	harness.Eventually(f.t, "three voters everywhere", f.whole)
 	f.makeVolumes(0, 1)
@@ -109,11 +116,9 @@ func TestCommitsGoToWhomTheyNeed(t *testing.T) {
 		}
 	}
 	a, b := (leader.opt.ID+1)%3, (leader.opt.ID+2)%3
-	began := time.Now()
 	commit("both listen ")
-	batches := int64(time.Since(began) / (20 * time.Millisecond)) // the other follower gets one per replica.lazySync
-	if n := told[a].Load() + told[b].Load(); n > changes*5/4+batches {
-		t.Errorf("%d messages with entries for %d changes and %d batches", n, changes, batches)
+	if n := told[a].Load() + told[b].Load(); n > changes*5/4 {
+		t.Errorf("%d messages with entries for %d changes", n, changes)
 	}
 	for _, pair := range [][2]int{{a, b}, {b, a}} {
 		deaf.Store(int64(pair[0]))
