@@ -91,7 +91,7 @@ func flushRenamed(ctx context.Context, fs *FS, c objstore.Change) error {
 	if f := fs.table.get(source.Ino); err == nil && f != nil && f.isDirty() {
 		return f.flush(ctx, fs.promise())
 	}
-	return nil // the rename reports an unusable name
+	return ignoreGone(err)
 }
 
 // deliveryMost is the longest time from writing a message to the link that delivers it.
