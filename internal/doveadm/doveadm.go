@@ -64,16 +64,18 @@ func (d Runner) Run(ctx context.Context, command string, args ...string) (rows [
 	return rows, nil
 }
 
-// Status returns some fields of every folder that can hold mail. It names each folder, because with a
+// Status returns some fields of the wanted folders that can hold mail. It names each folder, because with a
 // namespace prefix and ACLs, the pattern * matches none in Dovecot 2.3.
-func (d Runner) Status(ctx context.Context, fields string) ([]Row, error) {
+func (d Runner) Status(ctx context.Context, fields string, wanted func(name string) bool) ([]Row, error) {
 	folders, err := d.Run(ctx, "mailbox list")
-	if len(folders) == 0 {
-		return nil, err
-	}
 	args := []string{fields}
 	for _, f := range folders {
-		args = append(args, f.Folder)
+		if wanted(f.Folder) {
+			args = append(args, f.Folder)
+		}
+	}
+	if len(args) == 1 {
+		return nil, err
 	}
 	return d.Run(ctx, "mailbox status", args...)
 }

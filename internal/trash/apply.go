@@ -141,6 +141,9 @@ func (p *plan) copyBatch(ctx context.Context, batch []*job) {
 // runBatch copies some files, makes them durable, and removes their entries from the trash.
 func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 	if !p.DryRun {
+		if err := p.markBatch(ctx, batch); err != nil {
+			return err
+		}
 		p.copyBatch(ctx, batch)
 	}
 	if err := context.Cause(ctx); err != nil {

@@ -4,24 +4,50 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 )
 
 // A restore does not resync an mdbox itself, because that also returns all other expunged mail.
-var errMdboxUnindexed = errors.New("the file is restored, but the mdbox's index may lack its messages; run: doveadm force-resync -u USER '*'")
+var errMdboxUnindexed = errors.New("the mdbox's index may lack the messages of a restored file; " +
+	`run "doveadm force-resync -u USER '*'", and delete the account's file ` + unindexedMark)
+
+// isUnindexed reports whether a dbox file returns without its index.
+func (p *plan) isUnindexed(j *job) bool {
+	return !j.isMessage() && (!p.made[j.dir] || j.file.dir.unindexed)
+}
+
+// awaitsResync reports whether a mail file fails with errMdboxUnindexed.
+func (p *plan) awaitsResync(j *job) bool {
+	return p.user != nil && p.isUnindexed(j) && !isMessagePath(j.path())
+}
+
+// markBatch precedes the copies, so that a repeated restore knows what was never confirmed.
+func (p *plan) markBatch(ctx context.Context, batch []*job) error {
+	mail := mailOf(batch)
+	if len(mail) == 0 {
+		return nil
+	}
+	if slices.ContainsFunc(mail, p.awaitsResync) {
+		if err := p.seq.createMark(ctx, p.target, unindexedMark); err != nil && !errors.Is(err, fs.ErrExist) {
+			return fmt.Errorf("mark the account as unindexed: %w", err)
+		}
+		p.seq.Unconfirmed(p.target)
+	}
+	return p.seq.Adding(ctx, p.target)
+}
 
 // confirm counts the mail that Dovecot cannot read as failed.
 func (p *plan) confirm(ctx context.Context) error {
 	var files []string
 	failed := map[string]error{}
 	for _, j := range p.mail() {
-		unindexed := !j.isMessage() && (!p.made[j.dir] || j.file.dir.unindexed)
-		if unindexed && p.user == nil {
-			p.note(noteResync)
-		} else if unindexed && !isMessagePath(j.path()) {
+		if p.awaitsResync(j) {
 			failed[j.target()] = errMdboxUnindexed
 			continue
+		} else if p.user == nil && p.isUnindexed(j) {
+			p.note(noteResync)
 		}
 		files = append(files, j.target())
 	}
@@ -56,7 +82,7 @@ func (r *restore) finish(ctx context.Context, account string) error {
 
 // finishAll reaches the accounts whose entries an earlier restore has taken.
 func (r *restore) finishAll(ctx context.Context) error {
-	if r.DryRun || !r.seq.dovecot.Runs(ctx) {
+	if r.DryRun {
 		return nil
 	}
 	_, accounts, err := r.rootTree(ctx)

@@ -110,8 +110,10 @@ func (p *plan) run(ctx context.Context, doubt error) error {
 }
 
 // mail returns the jobs that add mail and have not failed.
-func (p *plan) mail() []*job {
-	return slices.DeleteFunc(slices.Clone(p.jobs), func(j *job) bool { return j.err != nil || !j.holdsMail() })
+func (p *plan) mail() []*job { return mailOf(p.jobs) }
+
+func mailOf(jobs []*job) []*job {
+	return slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return j.err != nil || !j.holdsMail() })
 }
 
 // newDirs returns the removed directories that the plan creates.

@@ -128,6 +128,7 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		}
 	}
 	r.named[top.path] = true
+	r.seq.NeedsSpace = r.held // otherwise each batch frees its entries
 	p, err := r.newPlan(ctx, t, files, dirs)
 	if err != nil {
 		return err

@@ -49,16 +49,8 @@ func (s *Sequence) Note(text string) {
 	}
 }
 
-// Run checks, applies and confirms a plan. Doubt is the result of CheckOwner.
+// Run checks, applies and confirms a plan. Doubt is the result of CheckOwner. Apply must call Adding.
 func (s *Sequence) Run(ctx context.Context, account string, doubt error, p mailmerge.Plan) error {
-	if apply := p.Apply; !s.steps.DryRun && p.Need != (quota.Amount{}) {
-		p.Apply = func(ctx context.Context) error {
-			if err := s.markBeforeApply(ctx, account); err != nil {
-				return err
-			}
-			return apply(ctx)
-		}
-	}
 	a := mailmerge.Account{Path: account, Doubt: doubt, Quotas: func(ctx context.Context) (quota.Status, error) {
 		ino, _, err := lstat(nearestExisting(account))
 		if err != nil {

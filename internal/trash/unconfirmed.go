@@ -19,6 +19,10 @@ import (
 // mtime. Mail servers, holds, the trash and restores ignore this name.
 const unconfirmedMark = ".temp.pillarbox-restore.unconfirmed"
 
+// unindexedMark is like unconfirmedMark, for an mdbox that needs a resync. Dovecot cannot tell whether
+// it has had one, so the admin removes this file.
+const unindexedMark = ".temp.pillarbox-restore.unindexed"
+
 // clockSkew allows for the hosts that set the ctimes.
 const clockSkew = time.Minute
 
@@ -32,11 +36,15 @@ const (
 	finished
 )
 
-func (s *Sequence) mark(ctx context.Context, account string) error {
+func (s *Sequence) createMark(ctx context.Context, account, name string) error {
 	like := objstore.Attr{Mode: 0o600, Mtime: s.began.Add(-clockSkew).UnixNano()}
-	err := s.mount.inDir(account, func(dir *os.File) error {
-		return s.mount.createFile(ctx, dir, unconfirmedMark, like, func(*os.File) error { return nil })
+	return s.mount.inDir(account, func(dir *os.File) error {
+		return s.mount.createFile(ctx, dir, name, like, func(*os.File) error { return nil })
 	})
+}
+
+func (s *Sequence) mark(ctx context.Context, account string) error {
+	err := s.createMark(ctx, account, unconfirmedMark)
 	switch {
 	case err == nil && s.accounts[account] != unconfirmed:
 		s.accounts[account] = marked
@@ -46,12 +54,13 @@ func (s *Sequence) mark(ctx context.Context, account string) error {
 	return nil
 }
 
-// markBeforeApply leaves out an account that is missing or closed. The mark would make it look used.
-func (s *Sequence) markBeforeApply(ctx context.Context, account string) error {
-	if a, err := attrOf(account); err == nil && a.Uid != 0 && s.dovecot.Runs(ctx) {
-		return s.mark(ctx, account)
+// Adding must precede the moment from which a repeated restore would find new mail present.
+// The account must exist.
+func (s *Sequence) Adding(ctx context.Context, account string) error {
+	if s.steps.DryRun || s.accounts[account] == marked || !s.dovecot.Runs(ctx) {
+		return nil
 	}
-	return nil
+	return s.mark(ctx, account)
 }
 
 // Unconfirmed records that Dovecot cannot read some restored mail of an account.
@@ -61,32 +70,49 @@ func (s *Sequence) Unconfirmed(account string) { s.accounts[account] = unconfirm
 // earlier restores that Dovecot still cannot read, by path.
 func (s *Sequence) Finish(ctx context.Context, account string) (map[string]error, error) {
 	state := s.accounts[account]
-	if s.steps.DryRun || state == finished || !s.dovecot.Runs(ctx) {
+	if s.steps.DryRun || state == finished {
 		return nil, nil
 	} else if state == unconfirmed {
 		return nil, s.mark(ctx, account)
 	}
 	s.accounts[account] = finished
+	if _, err := attrOf(filepath.Join(account, unindexedMark)); err == nil {
+		s.Unconfirmed(account)
+		return map[string]error{account: errMdboxUnindexed}, nil
+	} else if !isMissing(err) {
+		return nil, err
+	}
 	mark, err := attrOf(filepath.Join(account, unconfirmedMark))
 	if err != nil {
 		return nil, ignoreMissing(err)
 	}
 	if state == unvisited {
-		files, err := mailChangedSince(ctx, account, mark.Mtime)
-		if err != nil {
-			return nil, err
-		}
-		v := s.dovecot.Confirm(ctx, account, files)
-		if s.Note(v.Note); ctx.Err() != nil {
-			return nil, context.Cause(ctx)
-		} else if len(v.Failed) > 0 {
+		failed, err := s.confirmSince(ctx, account, mark.Mtime)
+		if len(failed) > 0 || err != nil {
 			s.Unconfirmed(account)
-			return v.Failed, nil
+			return failed, err
 		}
 	}
 	return nil, s.mount.inDir(account, func(dir *os.File) error {
 		return ignoreMissing(os.NewSyscallError("remove "+unconfirmedMark, unix.Unlinkat(int(dir.Fd()), unconfirmedMark, 0)))
 	})
+}
+
+var errNotAsked = errors.New("an earlier restore has left mail that Dovecot has not confirmed; " +
+	"repeat the command where Dovecot runs, or delete the account's file " + unconfirmedMark)
+
+func (s *Sequence) confirmSince(ctx context.Context, account string, since int64) (map[string]error, error) {
+	files, err := mailChangedSince(ctx, account, since)
+	if err != nil || len(files) == 0 {
+		return nil, err
+	}
+	v := s.dovecot.Confirm(ctx, account, files)
+	if s.Note(v.Note); ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	} else if len(v.Failed) == 0 && !s.dovecot.Runs(ctx) {
+		v.Failed[account] = errNotAsked
+	}
+	return v.Failed, nil
 }
 
 func mailChangedSince(ctx context.Context, account string, since int64) (files []string, err error) {

@@ -19,7 +19,7 @@ func skipWithDoveadm(ctx context.Context, conf, account string, since time.Time)
 		return r, fmt.Errorf("dbox and mbox need a running Dovecot that serves this directory as %s: %w; "+
 			"if Dovecot's configuration is not in its default place, give --dovecot-conf", strings.Join(dovecot.UserNames(account), " or "), err)
 	}
-	folders, err := d.Status(ctx, "uidnext guid")
+	folders, err := d.Status(ctx, "uidnext guid", func(string) bool { return true })
 	for _, f := range folders {
 		renumbered, failure := skipIndexed(ctx, d, f, since)
 		if err = errors.Join(err, failure); failure == nil {

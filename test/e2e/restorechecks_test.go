@@ -105,6 +105,7 @@ func TestRestoreAsksDovecot(t *testing.T) {
 	ok(t, "removing a message", os.Remove(closed))
 	wantOutput(t, true, "Dovecot cannot fetch it", "trash", "restore", conf, closed)
 	s.refuseBoth(t, "Dovecot cannot fetch it", conf, u.home+"/Maildir/Old") // although nothing is missing
+	s.refuseBoth(t, "repeat the command where Dovecot runs", u.home+"/Maildir/Old")
 	must(t, 0, "chown", "-R", "--reference", u.home, u.home+"/Maildir")
 	harness.Run(t, "trash", "restore", conf, u.home+"/Maildir/Old")
 	if left := must(t, 0, "find", u.home, "-name", "*unconfirmed"); left != "" {
@@ -117,6 +118,44 @@ func TestRestoreAsksDovecot(t *testing.T) {
 	if s.refuseBoth(t, "Dovecot would not show", "--dovecot-conf", converted.conf, u.home); exists(u.home) {
 		t.Error("a refused restore has created the account")
 	}
+}
+
+// TestRepeatedRestoreConfirms kills the restore of a removed account at its first fetch.
+func TestRepeatedRestoreConfirms(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "")
+	u.doveadm(t, "mailbox", "status", "-u", u.name, "messages", "INBOX")
+	write(t, inboxFile(u.home, 0), "Subject: only for root\n\n", 0o600)
+	s.backUp(t)
+	killer := write(t, t.TempDir()+"/doveadm", "#!/bin/sh\n"+
+		`case "$*" in *" fetch "*) exec kill -9 $PPID;; esac; PATH=${PATH#*:}; exec doveadm "$@"`, 0o755)
+	for _, restore := range [][]string{{"trash", "restore"}, s.command("restore")} {
+		ok(t, "removing the account", os.RemoveAll(u.home))
+		restore = append(restore, "--dovecot-conf", u.conf, u.home)
+		first := exec.Command(harness.Binary(t), restore...)
+		first.Env = append(os.Environ(), "TMPDIR="+t.TempDir(), "PATH="+filepath.Dir(killer)+":"+os.Getenv("PATH"))
+		if out, _ := first.CombinedOutput(); first.ProcessState.Exited() {
+			t.Fatalf("%q was not killed:\n%s", restore, out)
+		}
+		wantOutput(t, true, "Dovecot cannot fetch it", restore...)
+	}
+}
+
+func TestRestoredMdboxFileAwaitsResync(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Work")
+	ok(t, "LOGOUT", c.Logout().Wait())
+	ok(t, "removing the storage file", os.Remove(u.home+"/mdbox/storage/m.1"))
+	restore := []string{"trash", "restore", "--dovecot-conf", u.conf, u.home}
+	for range 2 {
+		wantOutput(t, true, "doveadm force-resync", restore...)
+	}
+	u.doveadm(t, "force-resync", "-u", u.name, "*")
+	ok(t, "removing the mark", os.Remove(u.home+"/.temp.pillarbox-restore.unindexed"))
+	harness.Run(t, restore...)
+	u.wantTen(t, "Work", "a resync")
 }
 
 func TestRestoreHandsOverFolders(t *testing.T) {

@@ -32,6 +32,7 @@ type Report struct {
 type Options struct {
 	Quota    bool              // the copy replaces an account, and gets its quota
 	Progress func(files int64) // may be nil
+	Copied   func() error      // may be nil; runs after the last file, while the target still counts as unfinished
 }
 
 // Tree durably copies a directory with its owners, modes, times, extended attributes and links.
@@ -54,6 +55,11 @@ func Tree(ctx context.Context, from *cachefs.FS, to Target, opt Options) (*Repor
 	}
 	if err := e.dir(ctx, top, to.Dir); err != nil {
 		return nil, err
+	}
+	if opt.Copied != nil {
+		if err := opt.Copied(); err != nil {
+			return nil, err
+		}
 	}
 	if err := errors.Join(to.end(top), setTimes(top, to.Dir), durable.SyncDir(to.Dir)); err != nil {
 		return nil, err

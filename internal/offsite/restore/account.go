@@ -37,7 +37,7 @@ func (r *driver) restoreAccount(ctx context.Context, s *source) error {
 		if err := rd.check(account); err != nil {
 			return err
 		}
-		if r.result.Account, err = rd.export(ctx, to, lost); err == nil {
+		if r.result.Account, err = rd.export(ctx, to, export.Options{Quota: lost}); err == nil {
 			r.result.LostFiles = len(r.result.Account.Damaged)
 		}
 		return err
@@ -59,7 +59,7 @@ func (rd *reader) target(top objstore.Ino, dir string) export.Target {
 }
 
 // export copies a whole account.
-func (rd *reader) export(ctx context.Context, to export.Target, withQuota bool) (*export.Report, error) {
+func (rd *reader) export(ctx context.Context, to export.Target, opt export.Options) (*export.Report, error) {
 	rd.r.result.Resumed = rd.r.result.Resumed || to.Interrupted()
 	vol, total := to.Top.Volume(), uint64(0)
 	rd.r.step("reading large bodies for " + to.Dir)
@@ -71,7 +71,8 @@ func (rd *reader) export(ctx context.Context, to export.Target, withQuota bool) 
 		return err
 	})
 	rd.r.step("writing the files of " + to.Dir)
-	return export.Tree(ctx, rd.fs, to, export.Options{Quota: withQuota, Progress: func(files int64) { rd.r.opt.Progress(files, max(files, int64(total))) }})
+	opt.Progress = func(files int64) { rd.r.opt.Progress(files, max(files, int64(total))) }
+	return export.Tree(ctx, rd.fs, to, opt)
 }
 
 // findAccount looks up Options.Account.

@@ -39,8 +39,9 @@ func (p *dboxPlan) describe(ctx context.Context, f *dboxFolder) {
 	}
 }
 
-func (p *dboxPlan) importFolder(ctx context.Context, f *dboxFolder) (err error) {
-	if f.create {
+func (p *dboxPlan) importFolder(ctx context.Context, f *dboxFolder) error {
+	err := p.seq.Adding(ctx, p.snapshot.Path)
+	if err == nil && f.create {
 		err = f.lost.Create(ctx, func() error {
 			_, err := p.live.Run(ctx, "mailbox create", p.names.Name(f.target))
 			return err

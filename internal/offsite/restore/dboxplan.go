@@ -84,18 +84,8 @@ func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) (err error) {
 
 // liveFolders returns the plain names of the live box's folders, by GUID.
 func (p *dboxPlan) liveFolders(ctx context.Context) (map[string]string, error) {
-	rows, err := p.live.Run(ctx, "mailbox list")
-	args := []string{"guid"}
-	for _, f := range rows {
-		if p.hasFolder(p.names.Plain(f.Folder)) {
-			args = append(args, f.Folder)
-		}
-	}
-	if len(args) == 1 {
-		return nil, err
-	}
 	names := map[string]string{}
-	rows, err = p.live.Run(ctx, "mailbox status", args...)
+	rows, err := p.live.Status(ctx, "guid", func(name string) bool { return p.hasFolder(p.names.Plain(name)) })
 	for _, f := range rows {
 		names[f.GUID] = p.names.Plain(f.Folder)
 	}

@@ -256,5 +256,5 @@ func (m *merger) copyAccount(ctx context.Context, rd *reader, s *trash.Snapshot,
 	} else if refusal != nil {
 		return nil, refusal
 	}
-	return rd.export(ctx, rd.target(s.Top, s.Path), true)
+	return rd.export(ctx, rd.target(s.Top, s.Path), export.Options{Quota: true, Copied: func() error { return m.seq.Adding(ctx, s.Path) }})
 }
