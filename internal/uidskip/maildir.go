@@ -18,9 +18,9 @@ const maxListBytes = 1 << 30
 
 // listLocks has the lock file for each name of a UID list.
 var listLocks = map[string]string{
-	maildir.UIDListFile:    maildir.UIDListLock,
-	"courierimapuiddb":     "tmp/courier.lock",
-	"courierpop3dsizelist": "tmp/courier.lock",
+	maildir.UIDListFile:     maildir.UIDListLock,
+	maildir.CourierUIDList:  "tmp/" + maildir.CourierLock,
+	maildir.CourierPOP3List: "tmp/" + maildir.CourierLock,
 }
 
 // skipInFile replaces a UID list under its lock.

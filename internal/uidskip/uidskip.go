@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -87,15 +88,25 @@ func Run(ctx context.Context, opt Options) (total Result, err error) {
 	return total, err
 }
 
-// holdsFolder finds mail above the store's volume depth.
+// holdsFolder reports whether a directory has a UID list, or is the top of a user's mail.
 func holdsFolder(dir string) bool {
 	for name := range listLocks {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
 			return true
 		}
 	}
-	_, err := os.Lstat(filepath.Join(dir, "dovecot-uidvalidity"))
+	_, err := os.Lstat(filepath.Join(dir, maildir.UIDValidityFile))
 	return err == nil
+}
+
+// holdsOnlyMessages tells a part of a Maildir from a folder with the same name, without listing it.
+func holdsOnlyMessages(dir string) bool {
+	var st unix.Stat_t
+	if !maildir.IsPart(filepath.Base(dir)) || unix.Lstat(dir, &st) != nil {
+		return false
+	}
+	hasSubdirectories := st.Nlink != 2
+	return !hasSubdirectories && !holdsFolder(dir)
 }
 
 func skipAccount(ctx context.Context, dir string, opt Options) (r Result, errs error) {
@@ -107,10 +118,10 @@ func skipAccount(ctx context.Context, dir string, opt Options) (r Result, errs e
 	err = fs.WalkDir(account.FS(), ".", func(name string, d fs.DirEntry, err error) error {
 		switch base := path.Base(name); {
 		case err != nil:
-		case d.IsDir() && (base == "dbox-Mails" || base == ".imap"):
+		case d.IsDir() && (base == maildir.DboxMails || base == maildir.MboxIndexes):
 			indexed = true
 			return fs.SkipDir
-		case d.IsDir() && (base == "cur" || base == "new" || base == "tmp"):
+		case d.IsDir() && holdsOnlyMessages(filepath.Join(dir, name)):
 			return fs.SkipDir
 		case d.Type().IsRegular() && listLocks[base] != "":
 			var dropped int
