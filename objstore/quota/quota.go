@@ -14,8 +14,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
@@ -128,17 +128,12 @@ func (s Status) Restrict(st objstore.StatFS) objstore.StatFS {
 // directories, and the locks and indexes that a mail server needs to open a mailbox
 // and delete mail.
 func Exempt(c objstore.Create) bool {
-	return c.Mode&objstore.ModeType == objstore.ModeDir || serverFile.MatchString(c.Name) && !IsNewDboxFile(c.Name)
+	const roles = maildir.Metadata | maildir.DovecotLike | maildir.LockLike | maildir.DovecotTemporary | maildir.CourierTemporary
+	return c.Mode&objstore.ModeType == objstore.ModeDir || maildir.HasRole(c.Name, roles) && !IsNewDboxFile(c.Name)
 }
 
 // IsNewDboxFile reports whether Dovecot writes mail in sdbox or mdbox under this temporary name.
-func IsNewDboxFile(name string) bool { return newDboxFile.MatchString(name) }
-
-var newDboxFile = regexp.MustCompile(`^\.temp\.\d+\.P\d+Q`)
-
-// serverFile must not match the name of a message, which begins with a digit and contains
-// a host name. Dovecot appends hex digits to a new lock. Courier marks its files in tmp.
-var serverFile = regexp.MustCompile(`^\.?(dovecot|courier|maildirfolder|maildirsize)|^\.temp\.|\.lock[0-9a-f]*$|_(courier|imap|acl\.)`)
+func IsNewDboxFile(name string) bool { return maildir.HasRole(name, maildir.NewDboxFile) }
 
 const (
 	attrVersion = 1

@@ -14,6 +14,9 @@ func TestExempt(t *testing.T) {
 		"mailboxes.lockb62f7e2f4b6f9a56": true, "1700000000.P2.mx.locksmith.example": false,
 		".temp.mx.12.0a1b": true, ".temp.1700000000.P12Q0M3.mx": false,
 		"maildirfolder": true, "courierimapuiddb": true, "1700000000.M1P2_imapuid_0.mx": true,
+		"1700000000.M1P2_pop3.mx": true, "1700000000.2_NeWmAiLdIrSiZe.mx": true, "temp.mx.12.0a1b": true, "cyrus.index.NEW": true,
+		"courier.lock": true, "courier-imap.clockskew.chk": true, ".temp.dovecot.temp.1700000000.P12Q0M3.mx": true,
+		"1700000000.M1P2.mail_imap_1": false, "1700000000.M1P2.mx.lock": false, "temp.txt": false, "cyrus.squat": false,
 		"": false, "notes": false, "1700000000.M1P2.dovecot": false, "1700000000.M1P2.courier.example.org,S=10": false,
 	} {
 		if got := Exempt(objstore.Create{Name: name, Mode: objstore.ModeRegular}); got != want {
