@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pillarbox/internal/core/prefetch"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 )
@@ -179,7 +179,7 @@ func (b *aheadBuffer) releaseLocked(x *bufferedExtent) {
 
 // worthBuffering selects small Maildir messages. Their names begin with a time, unlike those of indexes.
 func worthBuffering(e objstore.DirEntry) bool {
-	return e.Attr.Size <= smallBody && prefetch.IsMessageName(e.Name)
+	return e.Attr.Size <= smallBody && maildir.BeginsLikeMessage(e.Name)
 }
 
 // bufferWindow is how many messages to prefetch after some steps in one direction. A single read gets none.

@@ -3,7 +3,7 @@ package cachefs
 import (
 	"slices"
 
-	"pillarbox/internal/core/prefetch"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
@@ -23,7 +23,7 @@ type unlisted struct {
 
 // looked notes the directory of a message.
 func (a *ahead) looked(dir objstore.Ino, name string, ino objstore.Ino) {
-	if a == nil || !prefetch.IsMessageName(name) {
+	if a == nil || !maildir.BeginsLikeMessage(name) {
 		return
 	}
 	a.mu.Lock()

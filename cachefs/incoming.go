@@ -2,13 +2,9 @@ package cachefs
 
 import (
 	"context"
-	"regexp"
 
 	"pillarbox/objstore"
 )
-
-// incomingName matches the temporary name of a new message in Maildir and dbox.
-var incomingName = regexp.MustCompile(`^(\.temp\.)?[0-9]{9,}\.[^.]+\.`)
 
 // canOvertake reports whether a change of names need not wait for a file's data. That is so for
 // a large message that is still being delivered: nobody reads it before its own rename or link,

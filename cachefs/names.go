@@ -140,7 +140,7 @@ func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Ha
 		h.changes.Add(1)
 	}
 	h.f.isNew.Store(!quota.Exempt(c))
-	h.f.incoming.Store(incomingName.MatchString(c.Name))
+	h.f.incoming.Store(maildir.IsIncomingName(c.Name))
 	if c.Name == "" {
 		fs.table.setOrphan(r.Attr.Ino, true)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
@@ -61,7 +62,7 @@ func (f *file) chargeQuota(ctx context.Context, off, n uint64, o WriteOptions) e
 // the name, so the file starts under a temporary one that it exempts.
 func (fs *FS) CreateExempt(ctx context.Context, c objstore.Create) (objstore.Attr, *Handle, error) {
 	name := c.Name
-	c.Name = ".temp.dovecot" + name
+	c.Name = maildir.TempPrefix + "dovecot" + name
 	a, h, err := fs.Create(ctx, c)
 	if err != nil {
 		return a, nil, err

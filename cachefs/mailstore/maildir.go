@@ -14,6 +14,7 @@ import (
 	"time"
 	"unicode"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
@@ -109,7 +110,7 @@ func (s *Store) beginMessage(ctx context.Context, parent location, base, folder 
 func (s *Store) ensureMailbox(ctx context.Context, box location, mode uint32, owner *Owner) (location, error) {
 	var newDir location
 	// Dovecot takes a directory with cur for a complete mailbox.
-	for _, name := range []string{"tmp", "new", "cur"} {
+	for _, name := range maildir.Parts {
 		sub, err := s.ensureDir(ctx, box, name, mode, owner)
 		if err != nil {
 			return nil, err
@@ -123,7 +124,7 @@ func (s *Store) ensureMailbox(ctx context.Context, box location, mode uint32, ow
 
 // markFolder creates the empty file that identifies a Maildir++ folder.
 func (s *Store) markFolder(ctx context.Context, box location, mode uint32, owner *Owner) error {
-	const marker = "maildirfolder"
+	const marker = maildir.FolderMarkerFile
 	_, err := s.files.Lookup(ctx, box.ino(), marker)
 	if errors.Is(err, objstore.NotFound) {
 		_, err = s.files.Make(ctx, newInode(box.attr(), marker, objstore.ModeRegular|mode, owner))

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/text/encoding/unicode"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/test/harness"
 )
 
@@ -51,7 +52,7 @@ func folders(t *testing.T, root string) string {
 	must(t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Name() == "cur" {
 			n := 0
-			for _, part := range maildirParts {
+			for _, part := range maildir.Parts {
 				names, err := os.ReadDir(filepath.Join(filepath.Dir(path), part))
 				must(t, err)
 				n += len(names)
@@ -119,7 +120,8 @@ func TestFolderLayouts(t *testing.T) {
 		"account": {Account, []string{"Work/2023", one, "Lists/inbox", one}, ".=0 .Lists.inbox=1 .Work.2023=1", ""},
 		"names": {Folders, []string{"Entwu\u0308rfe", one, "R&D", one, "Gel&APY-scht", one, "caf\xe9", one, "v1.2", one, "door.lock", one},
 			".=0 .Entw&APw-rfe=1 .Gel&APY-scht=1 .R&-D=1 .caf&AOk-=1 .door_lock=1 .v1_2=1", "warning:door.lock warning:v1.2"},
-		"spool": {Maildirs, []string{"alice", one, "carol", "", "dave", "\n", "carol.lock", ""}, "alice=1 carol=0 dave=0", "skipped:carol.lock"},
+		"named like Dovecot's files": {Folders, []string{"inbox", one, "dovecot-users", one, "dovecot-uidvalidity.65a0c3f1", ""}, ".=1 .dovecot-users=1", ""},
+		"spool":                      {Maildirs, []string{"alice", one, "carol", "", "dave", "\n", "carol.lock", ""}, "alice=1 carol=0 dave=0", "skipped:carol.lock"},
 		"not converted": {Folders, []string{"takeout.zip", "PK\x03\x04", "one.eml", mail("x"), "cut.gz", "\x1f\x8b\x08"},
 			"", "unconverted:cut.gz unconverted:one.eml unconverted:takeout.zip"},
 		"Maildir from an object store": {Folders, []string{"cur/1700000000.a;2,S", one, "cur/._1700000000.a", "x", ".Sent/new/1700000001.b", one, ".Empty/maildirfolder", "", "tmp_$folder$", ""},

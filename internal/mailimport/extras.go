@@ -108,7 +108,7 @@ func (x *extras) file(rel string, rec record) error {
 
 // renamedTo finds a message whose flags a mail server has changed in the destination.
 func (x *extras) renamedTo(rel string) string {
-	if box := filepath.Base(filepath.Dir(rel)); box != "cur" && box != "new" {
+	if !maildir.IsMessagePart(filepath.Base(filepath.Dir(rel))) {
 		return ""
 	}
 	if folder := filepath.Dir(filepath.Dir(rel)); folder != x.folder {
@@ -132,14 +132,14 @@ func uniqueName(path string) string {
 // prune removes the directories at and above dir that the source lacks, if they are empty.
 // It removes a Maildir whole or not at all, because mail may have been delivered to it.
 func (x *extras) prune(dir string) error {
-	if slices.Contains(maildirParts, filepath.Base(dir)) {
+	if maildir.IsPart(filepath.Base(dir)) {
 		dir = filepath.Dir(dir)
 	}
 	for ; dir != "." && !x.current[keyOf(dir)]; dir = filepath.Dir(dir) {
 		var paths []string
 		errUsed := errors.New("the directory is in use")
 		err := filepath.WalkDir(x.dst(dir), func(path string, d fs.DirEntry, err error) error {
-			if paths = append(paths, path); err == nil && !d.IsDir() && d.Name() != "maildirfolder" {
+			if paths = append(paths, path); err == nil && !d.IsDir() && d.Name() != maildir.FolderMarkerFile {
 				return errUsed
 			}
 			return err

@@ -13,6 +13,8 @@ import (
 	"pillarbox/objstore"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
 )
 
 // Store is a Pillarbox mount. The zero value stands for another filesystem.
@@ -217,7 +219,7 @@ func eachMailRoot(dir string, levels int, yield func(string) bool) bool {
 // HasMaildirParts reports whether a directory has cur and new, and these are not folders of a dbox.
 func HasMaildirParts(dir string) bool {
 	has := func(name string) bool { return unix.Access(dir+name, unix.F_OK) == nil }
-	return has("/cur/") && has("/new/") && !has("/cur/dbox-Mails")
+	return has("/cur/") && has("/new/") && !has("/cur/"+maildir.DboxMails)
 }
 
 // CheckSpace fails if the filesystem of a directory, which need not exist yet, has too little free space.

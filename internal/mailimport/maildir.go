@@ -20,7 +20,7 @@ import (
 // makeMaildir makes the Maildir of an mbox, for the mbox's owner.
 func (r *run) makeMaildir(e *entry) error {
 	root := r.dst(e.rel)
-	dirs := []string{"cur", "new", "tmp"}
+	dirs := maildir.Parts
 	if e.kind == mboxKind && e.rel != "." || e.src == r.opt.Src && e.kind == mboxKind && !r.isMount && isEmptyDir(root) {
 		dirs = append([]string{""}, dirs...)
 	}
@@ -40,7 +40,7 @@ func (r *run) makeMaildir(e *entry) error {
 	if !strings.HasPrefix(filepath.Base(e.rel), ".") || e.rel == "." {
 		return nil
 	}
-	mark := filepath.Join(root, "maildirfolder") // tells Courier that it is a folder
+	mark := filepath.Join(root, maildir.FolderMarkerFile) // tells Courier that it is a folder
 	f, err := os.OpenFile(mark, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {
 		err = f.Close()
@@ -192,7 +192,7 @@ func (e *entry) subscriptionsFile() *item {
 	if len(e.subscriptions) == 0 {
 		return nil
 	}
-	return generated(e, "subscriptions", strings.Join(e.subscriptions, "\n")+"\n")
+	return generated(e, maildir.SubscriptionsFile, strings.Join(e.subscriptions, "\n")+"\n")
 }
 
 // makeInbox makes the top of a Maildir++.
@@ -208,7 +208,7 @@ func (r *run) makeInbox(e *entry, p *pool) error {
 
 // completeMaildir adds the directories that a Maildir of the source lacks.
 func (r *run) completeMaildir(e *entry) error {
-	for _, name := range maildirParts {
+	for _, name := range maildir.Parts {
 		if _, err := os.Lstat(filepath.Join(e.src, name)); err == nil {
 			continue
 		}

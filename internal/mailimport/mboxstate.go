@@ -57,7 +57,7 @@ func (f *folderState) files(e *entry) (items []*item) {
 	}
 	if f.base != nil {
 		head := fmt.Sprintf("3 V%d N%d\n", f.base.validity, uint64(max(f.top, f.base.last))+1)
-		items = append(items, generated(e, "dovecot-uidlist", head+f.uids.String()))
+		items = append(items, generated(e, maildir.UIDListFile, head+f.uids.String()))
 	}
 	return items
 }

@@ -11,9 +11,11 @@ import (
 	"pillarbox/internal/uncached"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
 )
 
-var subscriptionFiles = []string{".subscriptions", ".mailboxlist"}
+var subscriptionFiles = []string{maildir.MboxSubscriptionsFile, ".mailboxlist"}
 
 // listing is a directory outside any Maildir.
 type listing struct {
@@ -39,7 +41,7 @@ func (l *listing) isUsers() bool { return l.hasInbox() || l.has(subscriptionFile
 
 // looksLikeFolders reports whether a mail server or reader has left its traces.
 func (l *listing) looksLikeFolders() bool {
-	return l.isUsers() || slices.Contains(l.mboxes, "mbox") || l.has(".imap") ||
+	return l.isUsers() || slices.Contains(l.mboxes, "mbox") || l.has(maildir.MboxIndexes) ||
 		slices.ContainsFunc(l.entries, func(d fs.DirEntry) bool {
 			_, parent := parentName(d.Name())
 			return d.IsDir() && parent || strings.HasSuffix(d.Name(), ".msf")
@@ -62,7 +64,7 @@ func (w *walker) list(path string, entries []fs.DirEntry) *listing {
 			w.fail(fmt.Errorf("look for an mbox: %w", err))
 		case c.mbox:
 			l.mboxes = append(l.mboxes, name)
-		case c.empty && name[0] != '.' && !strings.HasSuffix(name, ".lock") && !isMboxIndex(name):
+		case c.empty && name[0] != '.' && !strings.HasSuffix(name, maildir.LockSuffix) && !isMboxIndex(name):
 			l.empty = append(l.empty, name)
 		}
 	}
@@ -167,7 +169,7 @@ func (t *mailTree) levelsOf(l *listing, file string, parent []string) []string {
 	switch {
 	case name == "mbox" && len(parent) > 0 && strings.HasSuffix(l.path, ".mbox"): // an export of Apple Mail
 		return parent
-	case name == "mbox" && len(parent) == 0 && !t.certain && !l.has(".imap"): // to a server it is an ordinary folder
+	case name == "mbox" && len(parent) == 0 && !t.certain && !l.has(maildir.MboxIndexes): // to a server it is an ordinary folder
 		name = "INBOX"
 	}
 	return append(slices.Clip(parent), name)
@@ -215,7 +217,7 @@ func (w *walker) convertTree(dir *entry, l *listing, t *mailTree) error {
 		w.converted[path] = true
 	}
 	taken := w.remaining(l)
-	for _, name := range maildirParts {
+	for _, name := range maildir.Parts {
 		if taken[name] != "" {
 			w.fail(fmt.Errorf("the mbox files in %s would become a Maildir, but there is a %q already", dir.src, name))
 			return nil
@@ -225,7 +227,7 @@ func (w *walker) convertTree(dir *entry, l *listing, t *mailTree) error {
 		w.note(Notice{Kind: Skipped, Path: path, Reason: "an index or other metadata, not mail"})
 	}
 	root := &entry{kind: inboxKind, src: dir.src, rel: dir.rel, st: dir.st}
-	if taken["subscriptions"] == "" {
+	if taken[maildir.SubscriptionsFile] == "" {
 		root.subscriptions = w.subscriptions(dir, t)
 	}
 	if err := w.visit(root); err != nil {

@@ -88,12 +88,12 @@ func transient(dir *entry, d fs.DirEntry) bool {
 		return IsSnapshotDir(filepath.Join(dir.src, name))
 	case d.Type() == fs.ModeSymlink:
 		return false
-	case dir.besideCur && slices.Contains(maildirParts, filepath.Base(dir.src)):
+	case dir.besideCur && maildir.IsPart(filepath.Base(dir.src)):
 		return filepath.Base(dir.src) == "tmp" || !d.Type().IsRegular()
-	case strings.HasSuffix(name, ".lock") || strings.HasSuffix(name, ".newlock"):
-		return dir.isMaildir || isServerFile(name) || name == "subscriptions.lock"
+	case maildir.HasRole(name, maildir.LockLike):
+		return dir.isMaildir || maildir.HasRole(name, maildir.Lock|maildir.DovecotLike)
 	}
-	return !d.Type().IsRegular() || strings.HasPrefix(name, ".temp.") && slices.Contains([]string{"dbox-Mails", "storage"}, filepath.Base(dir.src))
+	return !d.Type().IsRegular() || strings.HasPrefix(name, maildir.TempPrefix) && slices.Contains([]string{maildir.DboxMails, maildir.MdboxStorage}, filepath.Base(dir.src))
 }
 
 func (p *mirrorPass) dir(ctx context.Context, e *entry) error {
@@ -103,7 +103,7 @@ func (p *mirrorPass) dir(ctx context.Context, e *entry) error {
 	}
 	e.isMaildir = HasMaildirParts(e.src)
 	list = slices.DeleteFunc(list, func(d fs.DirEntry) bool { return transient(e, d) })
-	messages := e.besideCur && slices.Contains(maildirParts, filepath.Base(e.src))
+	messages := e.besideCur && maildir.IsPart(filepath.Base(e.src))
 	present, err := p.prune(p.dst(e.rel), list, messages)
 	if err != nil {
 		return err

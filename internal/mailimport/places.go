@@ -9,13 +9,15 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"pillarbox/internal/core/maildir"
 )
 
 // Patches, stored attachments and a mail reader's own files also begin like an mbox. A file's
 // place therefore decides whether it is a mail folder.
 
 var (
-	homeNames = []string{".profile", ".bashrc", ".bash_profile", ".zshrc", ".cshrc", ".ssh", ".thunderbird", "Maildir", ".maildir", "sdbox", "mdbox"}
+	homeNames = append([]string{".profile", ".bashrc", ".bash_profile", ".zshrc", ".cshrc", ".ssh", ".thunderbird"}, maildir.RootNames...)
 	// otherFile matches Dovecot's stored attachments, which are named by their hash, and patches.
 	otherFile = regexp.MustCompile(`^[0-9a-f]{32,}(-[0-9a-f-]+)?$|\.(patch|diff)$`)
 )
@@ -33,14 +35,14 @@ func (l *listing) isHome() bool {
 
 // isOtherUser tells a directory of users, one of whom is named mail, from a home.
 func (l *listing) isOtherUser(d fs.DirEntry) bool {
-	return d.IsDir() && !isMailName(d.Name()) && slices.ContainsFunc([]string{"inbox", "INBOX", "Inbox", "mail", "Maildir", ".imap"}, func(name string) bool {
+	return d.IsDir() && !isMailName(d.Name()) && slices.ContainsFunc([]string{"inbox", "INBOX", "Inbox", "mail", "Maildir", maildir.MboxIndexes}, func(name string) bool {
 		_, err := os.Lstat(filepath.Join(l.path, d.Name(), name))
 		return err == nil
 	})
 }
 
 // isOtherLayout recognizes the folders of MH and Cyrus, whose files are single messages.
-func (l *listing) isOtherLayout() bool { return l.has(".mh_sequences", "cyrus.header") }
+func (l *listing) isOtherLayout() bool { return l.has(".mh_sequences", maildir.CyrusHeader) }
 
 // isMessageNumber recognizes the name of a message in an MH folder. A year is more likely an archive.
 func isMessageNumber(name string) bool {
@@ -53,7 +55,7 @@ func (l *listing) holdsFolders() bool {
 	name := filepath.Base(l.path)
 	return isMailName(name) || name == "spool" || !slices.ContainsFunc(l.entries, func(d fs.DirEntry) bool {
 		name := d.Name()
-		return !d.IsDir() && !slices.Contains(l.mboxes, name) && !slices.Contains(l.empty, name) && !isClutter(name) && !strings.HasSuffix(name, ".lock")
+		return !d.IsDir() && !slices.Contains(l.mboxes, name) && !slices.Contains(l.empty, name) && !isClutter(name) && !strings.HasSuffix(name, maildir.LockSuffix)
 	})
 }
 
@@ -71,7 +73,7 @@ const maxLock = 300
 // isLock reports whether a file that ends in .lock is a lock, rather than a message or other data.
 func (w *walker) isLock(e *entry, dir string) bool {
 	if e.inMaildir {
-		return dir != "cur" && dir != "new"
+		return !maildir.IsMessagePart(dir)
 	}
-	return isServerFile(e.src) || !w.opt.NoConvert && !e.private && e.st.Size <= maxLock
+	return maildir.HasRole(filepath.Base(e.src), maildir.DovecotLike) || !w.opt.NoConvert && !e.private && e.st.Size <= maxLock
 }

@@ -12,9 +12,8 @@ import (
 )
 
 var (
-	maildirParts = []string{"cur", "new", "tmp"}
-
-	messageName = regexp.MustCompile(`^\d{9,}[._]|2,[A-Za-z]*$`)
+	// alteredName matches the messages of older programs, and flags with any separator.
+	alteredName = regexp.MustCompile(`^\d{9,}_|2,[A-Za-z]*$`)
 	// changedColon matches the flags of a message whose name passed through a system
 	// without colons. U+F03A and U+F022 are the substitutes of Cygwin and of macOS on SMB.
 	changedColon = regexp.MustCompile(`(?:[;!_\x{f03a}\x{f022}\x{ff1a}]|%3[Aa])2(?:,|%2[Cc])([DFPRST]*[a-z]*)$`)
@@ -25,13 +24,13 @@ func isMaildir(path string, list []fs.DirEntry) bool {
 	parts := 0
 	for _, d := range list {
 		switch name := d.Name(); {
-		case d.IsDir() && slices.Contains(maildirParts, name):
+		case d.IsDir() && maildir.IsPart(name):
 			parts++
-		case name == "maildirfolder" || name == "dovecot-uidlist" || name == "courierimapuiddb":
+		case name == maildir.FolderMarkerFile || name == maildir.UIDListFile || name == maildir.CourierUIDList:
 			return true
 		}
 	}
-	return parts == len(maildirParts) || parts > 0 && (parts == len(list) && filepath.Base(path)[0] == '.' || holdsMessages(path+"/cur") || holdsMessages(path+"/new"))
+	return parts == len(maildir.Parts) || parts > 0 && (parts == len(list) && filepath.Base(path)[0] == '.' || holdsMessages(path+"/cur") || holdsMessages(path+"/new"))
 }
 
 // IsSnapshotDir reports whether a directory shows the snapshots of a filer or a filesystem.
@@ -41,7 +40,7 @@ func IsSnapshotDir(path string) bool {
 }
 
 func isDbox(path string) bool {
-	_, err := os.Lstat(path + "/mailboxes/INBOX/dbox-Mails")
+	_, err := os.Lstat(path + "/" + maildir.DboxInbox)
 	return err == nil
 }
 
@@ -53,7 +52,7 @@ func holdsMessages(dir string) bool {
 	}
 	defer func() { _ = f.Close() }()   // it was only read
 	names, _ := f.Readdirnames(sample) // the walk reports errors
-	return slices.ContainsFunc(names, messageName.MatchString)
+	return slices.ContainsFunc(names, func(name string) bool { return maildir.SuggestsMaildir(name) || alteredName.MatchString(name) })
 }
 
 // maildirName restores the colon in the name of a message.
@@ -72,21 +71,21 @@ func isClutter(name string) bool {
 
 // isMboxIndex recognizes what Dovecot, Thunderbird, Apple Mail and Evolution keep beside an mbox.
 func isMboxIndex(name string) bool {
-	return slices.Contains([]string{".imap", "table_of_contents", "Info.plist"}, name) ||
+	return slices.Contains([]string{maildir.MboxIndexes, "table_of_contents", "Info.plist"}, name) ||
 		slices.Contains([]string{".msf", ".mozmsgs", ".cmeta"}, filepath.Ext(name)) || strings.Contains(name, ".ibex.index")
 }
 
 // isServerFile recognizes the files that a mail server reads as they are.
 func isServerFile(path string) bool {
 	name := filepath.Base(path)
-	return strings.HasPrefix(name, "dovecot.") || strings.HasPrefix(name, "dovecot-") || strings.HasPrefix(name, ".dovecot.") ||
-		slices.Contains([]string{".sieve", ".svbin"}, filepath.Ext(name)) || slices.Contains(subscriptionFiles, name) || maildir.IsDboxFile(path)
+	const roles = maildir.Metadata&^maildir.Subscriptions | maildir.Sieve // an mbox may be named subscriptions
+	return maildir.HasRole(name, roles) || slices.Contains(subscriptionFiles, name) || maildir.IsDboxFile(path)
 }
 
 // whyUnconverted describes a file outside a Maildir that is copied as it is. It returns
 // "" for a file that needs no mention.
 func whyUnconverted(e *entry) string {
-	if isServerFile(e.src) || filepath.Base(e.src) == "subscriptions" {
+	if isServerFile(e.src) || filepath.Base(e.src) == maildir.SubscriptionsFile {
 		return ""
 	}
 	if st, err := os.Stat(e.src); err != nil || !st.Mode().IsRegular() {

@@ -120,8 +120,8 @@ func (r *run) listMailbox(e *entry, counts map[string]*int64) {
 	case e.kind == partsKind:
 		box.Format, box.Folder, box.Messages = "Maildir", displayName(filepath.Base(e.rel)), new(int64)
 		counts[e.src+"/cur"], counts[e.src+"/new"] = box.Messages, box.Messages
-	case e.kind == dirKind && filepath.Base(e.src) == "dbox-Mails":
-		_, name, _ := strings.Cut(parent, "/mailboxes/")
+	case e.kind == dirKind && filepath.Base(e.src) == maildir.DboxMails:
+		_, name, _ := strings.Cut(parent, "/"+maildir.DboxFolders+"/")
 		box.Format, box.Folder = "dbox", displayName("."+name)
 	default:
 		if n := counts[parent]; n != nil && (e.kind == fileKind || e.kind == linkKind || e.kind == symlinkKind) {

@@ -50,12 +50,12 @@ func (r *run) isStranger(rel string) bool {
 func (r *run) checkMessages(folder *entry) {
 	imported := map[string]bool{}
 	var strangers []string
-	for _, part := range []string{"cur", "new"} {
+	for _, part := range maildir.MessageParts {
 		list, _ := os.ReadDir(r.dst(filepath.Join(folder.rel, part))) // checkDir reports errors
 		for _, d := range list {
 			if rel := filepath.Join(folder.rel, part, d.Name()); !r.isStranger(rel) {
 				imported[uniqueName(rel)] = true
-			} else if !d.IsDir() && d.Name()[0] != '.' {
+			} else if !d.IsDir() && maildir.IsMessage(part, d.Name()) {
 				strangers = append(strangers, rel)
 			}
 		}

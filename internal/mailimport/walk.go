@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/uncached"
 )
 
@@ -162,13 +163,13 @@ func (w *walker) child(parent *entry, name string, inMaildir bool) error {
 		return w.visit(e)
 	}
 	box := filepath.Base(parent.src)
-	if inMaildir && !w.opt.NoConvert && (box == "cur" || box == "new") {
+	if inMaildir && !w.opt.NoConvert && maildir.IsMessagePart(box) {
 		// Both spellings may exist, and then both are copied.
 		if fixed := maildirName(name); fixed != name && unix.Access(filepath.Join(parent.src, fixed), unix.F_OK) != nil {
 			e.rel = filepath.Join(parent.rel, fixed)
 		}
 	}
-	if strings.HasSuffix(name, ".lock") && w.isLock(e, box) {
+	if strings.HasSuffix(name, maildir.LockSuffix) && w.isLock(e, box) {
 		e.kind = lockKind
 		return w.visit(e)
 	}

@@ -12,12 +12,10 @@ import (
 	"strings"
 
 	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
 )
-
-// altRootLink is Dovecot's note of a dbox's ALT path. It must keep the text of the setting.
-const altRootLink = "dbox-alt-root"
 
 // systemDirs are on no mail disk. Links into them, as to a global Sieve script, stay as they are.
 var systemDirs = []string{"/dev", "/etc", "/opt", "/proc", "/run", "/usr", "/var/lib/dovecot"}
@@ -105,7 +103,7 @@ func (m *migration) followLink(ctx context.Context, account, link string) error 
 	}
 	mayBeMail := account == "" || mailimport.IsMailRootName(link) || mailimport.HasMaildirParts(filepath.Dir(link))
 	switch {
-	case filepath.Base(link) == altRootLink:
+	case filepath.Base(link) == maildir.DboxAltLink: // it must keep the text of Dovecot's ALT setting
 		if !arrived && hasFiles(dir) {
 			advice := altAdvice(dir, filepath.Dir(link))
 			if ownerOf(dir) != ownerOf(filepath.Dir(link)) { // a user can point the link anywhere

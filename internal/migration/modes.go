@@ -7,10 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/uncached"
 )
@@ -26,11 +26,11 @@ type savedMode struct {
 }
 
 func isMaildirPart(path string) bool {
-	return slices.Contains([]string{"cur", "new", "tmp"}, filepath.Base(path)) && mailimport.HasMaildirParts(filepath.Dir(path))
+	return maildir.IsPart(filepath.Base(path)) && mailimport.HasMaildirParts(filepath.Dir(path))
 }
 
 func isIndexLog(path string) bool {
-	return strings.HasPrefix(filepath.Base(path), "dovecot.") && strings.HasSuffix(path, ".index.log")
+	return maildir.HasRole(filepath.Base(path), maildir.TransactionLog)
 }
 
 // walkCurrent is filepath.WalkDir past the caches of NFS. It omits snapshots, and files that vanish.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/mountpoint"
@@ -152,15 +153,14 @@ func countUnmoved(ctx context.Context, old string, current []string) (int, error
 	return len(left), err
 }
 
-// eachMailFile follows no link. It leaves out Dovecot's own files, and the old directories of moved accounts.
+// eachMailFile follows no link. It leaves out the mail server's own files, and the old directories of moved accounts.
 func eachMailFile(ctx context.Context, dir string, fn func(mailFile) error) error {
 	err := walkCurrent(dir, func(path string, d fs.DirEntry) error {
-		name, _, _ := strings.Cut(d.Name(), ":")
+		name := maildir.UniqueName(d.Name())
 		if d.IsDir() && (strings.HasPrefix(name, ownPrefix) || name == "tmp" && isMaildirPart(path)) {
 			return fs.SkipDir
 		}
-		isMetadata := strings.HasPrefix(name, "dovecot") || slices.Contains([]string{"subscriptions", ".subscriptions", "maildirsize"}, name)
-		if !d.Type().IsRegular() || isMetadata {
+		if !d.Type().IsRegular() || maildir.HasRole(d.Name(), maildir.Metadata|maildir.Lock|maildir.SearchIndex) {
 			return ctx.Err()
 		}
 		info, err := d.Info()

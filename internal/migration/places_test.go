@@ -3,6 +3,7 @@ package migration
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -84,5 +85,17 @@ func TestMovedNamespaceIsRetirable(t *testing.T) {
 	shell(t, o.Dst, "rm public/.News/new/1")
 	if r := run(t, withDovecot(t, o, o.Dst, publicNamespace, o.Dst+"/public")); r.Retire != Retirable {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestUnmovedCountsOnlyMail(t *testing.T) {
+	for name, want := range map[string]int{"dovecot": 1, "dovecot-users": 1, "dovecot-uidlist": 0, "courierimapuiddb": 0, ":list": 0, "postlist.glass": 0} {
+		old := t.TempDir()
+		if err := os.WriteFile(filepath.Join(old, name), []byte("From a"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := countUnmoved(t.Context(), old, nil); err != nil || got != want {
+			t.Errorf("%s counts as %d mail files, want %d: %v", name, got, want, err)
+		}
 	}
 }

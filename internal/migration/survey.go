@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/program"
@@ -179,7 +180,7 @@ func (m *migration) sizeOf(ctx context.Context, account, dir string) (bytes int6
 				counted[st.Ino] = true
 			}
 		}
-		if d.Type() == fs.ModeSymlink && account != "" && d.Name() != altRootLink && !m.Back {
+		if d.Type() == fs.ModeSymlink && account != "" && d.Name() != maildir.DboxAltLink && !m.Back {
 			if linked := resolve(path); m.mayFollow(ctx, account, linked) {
 				bytes += m.sizeOf(ctx, "", linked)
 			}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/disk"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
@@ -260,7 +261,7 @@ func (s *switchover) checkOld() error {
 		case d.IsDir() && isMaildirPart(path) && (st.Mtim.Nano() <= s.Closed || d.Name() == "tmp"):
 			return fs.SkipDir
 		case d.IsDir() || !changed || st.Mtim.Nano() <= s.Closed && !isMaildirPart(dir):
-		case strings.HasPrefix(d.Name(), "dovecot.") && mailimport.HasMaildirParts(dir): // Dovecot rebuilds these indexes
+		case maildir.HasRole(d.Name(), maildir.Index) && mailimport.HasMaildirParts(dir): // Dovecot rebuilds these indexes
 		default:
 			late = append(late, path)
 		}

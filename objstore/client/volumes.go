@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/routing"
 )
@@ -16,11 +17,7 @@ import (
 // parts of a Maildir never are: where somebody keeps a Maildir one level higher
 // than accounts are, links between tmp, new and cur must go on working.
 func accountName(name string) bool {
-	switch name {
-	case "tmp", "new", "cur", "lost+found":
-		return false
-	}
-	return !strings.HasPrefix(name, ".")
+	return !maildir.IsPart(name) && name != "lost+found" && !strings.HasPrefix(name, ".")
 }
 
 // isAccountPlace says whether a new directory parent/name is to be a volume.

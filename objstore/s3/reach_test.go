@@ -18,13 +18,14 @@ func TestMailFileNames(t *testing.T) {
 		"bob/dovecot.index.cache":      true,
 		"dovecot.map.index.log":        true,
 		"bob/dovecot-uidlist":          true,
+		"bob/courierimapuiddb":         true,
 		"etc/dovecot.conf":             false,
 		"renew/1700000000.jpg":         false,
 		"new/2026.pdf":                 false,
 		"new/1700000000.d/notes":       false,
 		"storage/m.txt":                false,
 	} {
-		if got := objects.MailFile.MatchString(key); got != want {
+		if got := objects.IsMailFile(key); got != want {
 			t.Errorf("%q: mail is %v, want %v", key, got, want)
 		}
 	}

@@ -8,22 +8,14 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
 var errHeld = fmt.Errorf("the account is under a hold: %w", objstore.NotPermitted)
 
-var messageDirs = []string{"cur", "new", "dbox-Mails"}
-
 // IsMessage reports whether a file in a directory of this name is a Maildir or sdbox message.
-func IsMessage(dir, name string) bool {
-	if dir == "dbox-Mails" {
-		uid, ok := strings.CutPrefix(name, "u.")
-		return ok && isNumber(uid)
-	}
-	// With LAYOUT=fs, these may be folders that contain indexes.
-	return (dir == "cur" || dir == "new") && !strings.HasPrefix(name, ".") && !strings.HasPrefix(name, "dovecot") && !isTemporaryName(name)
-}
+func IsMessage(dir, name string) bool { return maildir.IsMessage(dir, name) }
 
 // Held reports whether an account is under a hold.
 func (p TrashPolicy) Held(v View, vol objstore.VolumeID) (bool, error) {
@@ -210,7 +202,7 @@ func (t *tx) holdName(dir *inode, name string, ino objstore.Ino) (bool, error) {
 }
 
 func (t *tx) isMessageName(dir *inode, name string) (bool, error) {
-	for _, dirName := range messageDirs {
+	for _, dirName := range maildir.MessageDirs {
 		if !IsMessage(dirName, name) {
 			continue
 		}
@@ -274,7 +266,7 @@ func (t *tx) holdMovedInRoot(ino, from, to objstore.Ino) error {
 
 // refuseNewMessages refuses to rename a directory if that turns its files into messages.
 func (t *tx) refuseNewMessages(dir objstore.Ino, oldName, newName string) (refusal error) {
-	if !t.held || oldName == newName || !slices.Contains(messageDirs, newName) {
+	if !t.held || oldName == newName || !slices.Contains(maildir.MessageDirs, newName) {
 		return nil
 	}
 	err := t.v.Scan(appendInoKey(nil, kCookie, dir), nil, func(key, val []byte) bool {

@@ -12,7 +12,7 @@ import (
 const moveTime = 10 * time.Second
 
 // IsDeletionName reports whether Dovecot gives this name to a folder that it deletes.
-func IsDeletionName(name string) bool { return strings.HasPrefix(name, "..DOVECOT-") }
+func IsDeletionName(name string) bool { return maildir.IsDeletedFolder(name) }
 
 // worthKeeping reports whether the trash should record the unlink of a file.
 func (t *tx) worthKeeping(dir *inode, name string, in *inode) (bool, error) {
@@ -20,7 +20,7 @@ func (t *tx) worthKeeping(dir *inode, name string, in *inode) (bool, error) {
 		return true, err
 	}
 	typ := in.Mode & objstore.ModeType
-	if typ != objstore.ModeRegular && typ != objstore.ModeSymlink || t.wasMoved(name, in) || isTemporaryName(name) || maildir.IsSearchIndex(name) {
+	if typ != objstore.ModeRegular && typ != objstore.ModeSymlink || t.wasMoved(name, in) || maildir.HasRole(name, maildir.Disposable|maildir.SearchIndex) {
 		return false, nil
 	}
 	temporary, err := t.hasPath(dir, "tmp")
@@ -35,8 +35,8 @@ func (t *tx) isMailName(dir *inode, name string) (bool, error) {
 	if is, err := t.isMessageName(dir, name); err != nil || is {
 		return is, err
 	}
-	if number, ok := strings.CutPrefix(name, "m."); ok && isNumber(number) {
-		return t.hasPath(dir, "storage")
+	if maildir.IsMdboxFile(maildir.MdboxStorage, name) {
+		return t.hasPath(dir, maildir.MdboxStorage)
 	}
 	return maildir.IsCyrusMessage(name), nil
 }
@@ -50,33 +50,12 @@ func (t *tx) wasMoved(name string, in *inode) bool {
 	if in.Nlink < 2 {
 		return false
 	}
-	_, flags, _ := strings.Cut(name, ":2,")
+	_, flags, _ := strings.Cut(name, maildir.FlagsMark)
 	return strings.Contains(flags, "T") || in.trashRefs == 0 && time.Duration(t.now-in.Ctime).Abs() < moveTime
 }
 
-// isTemporaryName recognizes lock files, temporary files and caches. It must not match
-// a Maildir name, which starts with a digit and may end in any host name.
-func isTemporaryName(name string) bool {
-	if seconds, _, ok := strings.Cut(name, "."); ok && len(seconds) >= 9 && isNumber(seconds) {
-		return false
-	}
-	for _, prefix := range [...]string{".temp.", "temp.", ".nfs", "dovecot.index.cache", "dovecot.index.thread", "maildirsize"} {
-		if strings.HasPrefix(name, prefix) {
-			return true
-		}
-	}
-	for _, suffix := range [...]string{".lock", ".newlock", ".tmp", ".log.2"} {
-		if strings.HasSuffix(name, suffix) {
-			return true
-		}
-	}
-	return strings.Contains(name, ".lock.") // Exim links a dotlock from NAME.lock.HOST.TIME.PID
-}
-
 // isPartName recognizes the parts of an S3 multipart upload.
-func isPartName(name string) bool { return len(name) == 5 && isNumber(name) }
-
-func isNumber(s string) bool { return strings.Trim(s, "0123456789") == "" }
+func isPartName(name string) bool { return len(name) == 5 && strings.Trim(name, "0123456789") == "" }
 
 // hasPath reports whether a directory's path ends in the given names. An empty name
 // matches any.

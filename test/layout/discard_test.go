@@ -44,6 +44,23 @@ func TestPoolsAreChangedThroughTheGuard(t *testing.T) {
 
 // eachMethodCall visits the calls in the product's code.
 func eachMethodCall(t *testing.T, visit func(file, inFunc, method string, arguments int)) {
+	eachFile(t, func(file string, parsed *ast.File) {
+		inFunc := ""
+		for node := range ast.Preorder(parsed) {
+			switch n := node.(type) {
+			case *ast.FuncDecl:
+				inFunc = n.Name.Name
+			case *ast.CallExpr:
+				if called, ok := n.Fun.(*ast.SelectorExpr); ok {
+					visit(file, inFunc, called.Sel.Name, len(n.Args))
+				}
+			}
+		}
+	})
+}
+
+// eachFile visits the product's code.
+func eachFile(t *testing.T, visit func(file string, parsed *ast.File)) {
 	const root = "../.."
 	for _, dir := range append([]string{"cmd", "internal"}, core...) {
 		err := fs.WalkDir(os.DirFS(root), dir, func(file string, _ fs.DirEntry, err error) error {
@@ -51,21 +68,10 @@ func eachMethodCall(t *testing.T, visit func(file, inFunc, method string, argume
 				return err
 			}
 			parsed, err := parser.ParseFile(token.NewFileSet(), path.Join(root, file), nil, parser.SkipObjectResolution)
-			if err != nil {
-				return err
+			if err == nil {
+				visit(file, parsed)
 			}
-			inFunc := ""
-			for node := range ast.Preorder(parsed) {
-				switch n := node.(type) {
-				case *ast.FuncDecl:
-					inFunc = n.Name.Name
-				case *ast.CallExpr:
-					if called, ok := n.Fun.(*ast.SelectorExpr); ok {
-						visit(file, inFunc, called.Sel.Name, len(n.Args))
-					}
-				}
-			}
-			return nil
+			return err
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/program"
@@ -44,7 +45,7 @@ func (t *tracer) checkDerivedInbox(ctx context.Context, user, inbox string) erro
 	if _, err := stat(inbox); errors.Is(err, fs.ErrNotExist) { // it has never received mail
 		return nil
 	}
-	_, err := stat(filepath.Join(inbox, "dovecot-uidlist"))
+	_, err := stat(filepath.Join(inbox, maildir.UIDListFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("PAM may not know %s, who is no system user and has never opened %s; log in as that user", user, inbox)
 	}
@@ -106,8 +107,8 @@ func mailElsewhere(account, mailbox string) string {
 	if account == "" || exists(mailbox) || isFolder(mailbox) {
 		return ""
 	}
-	for _, name := range append([]string{".", "mail", "maildir"}, mailDirectories...) {
-		if dir := filepath.Join(account, name); exists(dir+"/cur") || exists(dir+"/mailboxes/INBOX") {
+	for _, name := range append([]string{".", "mail", "maildir"}, maildir.RootNames...) {
+		if dir := filepath.Join(account, name); exists(dir+"/cur") || exists(filepath.Join(dir, maildir.DboxFolders, "INBOX")) {
 			return dir
 		}
 	}
@@ -116,5 +117,5 @@ func mailElsewhere(account, mailbox string) string {
 
 func isFolder(mailbox string) bool {
 	name := filepath.Base(mailbox)
-	return strings.HasPrefix(name, ".") && !slices.Contains(mailDirectories, name)
+	return strings.HasPrefix(name, ".") && !slices.Contains(maildir.RootNames, name)
 }

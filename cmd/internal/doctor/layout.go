@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/program"
 	"pillarbox/objstore"
 )
@@ -60,9 +61,6 @@ func (h *Host) readSystemUsers(ctx context.Context) (homes []home, _ error) {
 // sampleSize bounds the accounts, and the entries of a directory, that a check reads.
 const sampleSize = 200
 
-// mailDirectories are the usual names of a user's mail, relative to the home.
-var mailDirectories = []string{"Maildir", ".maildir", "mdbox", "sdbox"}
-
 // sampleAccounts finds the first homes by their contents, at any depth. An empty account also counts.
 func (m *mount) sampleAccounts() (homes []string, _ error) {
 	if err := m.requireMounted(); err != nil {
@@ -93,7 +91,7 @@ func (m *mount) sampleAccounts() (homes []string, _ error) {
 }
 
 // mailMarkers are the subdirectories that identify a home.
-var mailMarkers = append([]string{"cur", "mailboxes", "mail/cur", "mail/mailboxes", "maildir/cur"}, mailDirectories...)
+var mailMarkers = append([]string{"cur", maildir.DboxFolders, "mail/cur", "mail/" + maildir.DboxFolders, "maildir/cur"}, maildir.RootNames...)
 
 func holdsMail(dir string) bool {
 	return slices.ContainsFunc(mailMarkers, func(name string) bool {
@@ -125,7 +123,7 @@ func (m *mount) homeOf(path string) []string {
 		}
 	}
 	for i, name := range names {
-		if slices.Contains(mailDirectories, name) || strings.HasPrefix(name, ".") {
+		if slices.Contains(maildir.RootNames, name) || strings.HasPrefix(name, ".") {
 			return names[:i]
 		}
 	}

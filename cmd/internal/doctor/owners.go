@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/serviceuser"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/program"
 )
 
@@ -113,7 +114,7 @@ func mailUIDs(servers []mailServer, r *Result) (all []string, agreed bool) {
 }
 
 func checkAccountOwner(account string, uids []string, r *Result) {
-	for _, name := range slices.Concat([]string{"", "tmp", "new", "cur", "Maildir/tmp", "Maildir/new", "Maildir/cur"}, mailDirectories) {
+	for _, name := range slices.Concat([]string{""}, maildir.Parts, []string{"Maildir/tmp", "Maildir/new", "Maildir/cur"}, maildir.RootNames) {
 		path := filepath.Join(account, name)
 		st, err := stat(path)
 		owner := strconv.Itoa(int(st.Uid))

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/mailserver/postfix"
 	"pillarbox/internal/mountpoint"
@@ -230,7 +231,7 @@ func (t *tracer) traceFile(ctx context.Context, s sample, route postfix.Route) e
 // checkMailbox requires that the delivering server can write to a mailbox, or create it.
 func (t *tracer) checkMailbox(ctx context.Context, route postfix.Route) error {
 	if route.Delivery == postfix.Mbox {
-		if info, err := os.Stat(route.Target); err == nil && info.IsDir() || slices.Contains(mailDirectories, filepath.Base(route.Target)) {
+		if info, err := os.Stat(route.Target); err == nil && info.IsDir() || slices.Contains(maildir.RootNames, filepath.Base(route.Target)) {
 			t.result.advise("End the path with a slash in Postfix's settings or table.", "Postfix treats the Maildir %s as an mbox file.", route.Target)
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/adminapi"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/objstore"
@@ -76,7 +77,7 @@ func (s *Store) checkDomainMail(ctx context.Context, dir quota.Dir) error {
 		return fmt.Errorf("%s: %w", dir.Path, err)
 	}
 	isHome := len(first) == 0 && strings.Contains(path.Base(dir.Path), "@")
-	for _, name := range []string{"cur", "new", ".maildir"} {
+	for _, name := range append([]string{".maildir"}, maildir.MessageParts...) {
 		_, err := s.Client.Lookup(ctx, dir.Ino, name)
 		if err != nil && !errors.Is(err, objstore.NotFound) {
 			return fmt.Errorf("%s: %w", dir.Path, err)

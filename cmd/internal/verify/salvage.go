@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
@@ -25,7 +26,13 @@ const (
 	frameSize    = 64 << 10  // a damaged body can have intact frames
 )
 
-var storageFile = regexp.MustCompile(`/storage/m\.\d+(\.\d+\.broken)?$`)
+var keptSuffix = regexp.MustCompile(`\.\d+\.broken$`)
+
+// isStorageFile also recognizes the damaged files that an earlier salvage has kept.
+func isStorageFile(file string) bool {
+	dir, name := path.Split(file)
+	return maildir.IsMdboxFile(path.Base(dir), keptSuffix.ReplaceAllString(name, ""))
+}
 
 // Salvaged is an mdbox storage file that now has only its intact messages.
 type Salvaged struct {
@@ -155,7 +162,7 @@ func (v *verifier) readAround(ctx context.Context, file objstore.Attr) (content 
 
 // replace puts a new file in the place of a damaged one, which gets the name s.KeptAs.
 func (v *verifier) replace(ctx context.Context, dir objstore.Ino, old objstore.Attr, s Salvaged, content []byte) error {
-	fs, temp := v.s.FS, ".temp.dovecot."+rand.Text() // exempt from quotas; Dovecot removes it after a failure
+	fs, temp := v.s.FS, maildir.TempPrefix+"dovecot."+rand.Text() // exempt from quotas; Dovecot removes it after a failure
 	_, h, err := fs.Create(ctx, objstore.Create{Parent: dir, Name: temp, Mode: old.Mode, Uid: old.Uid, Gid: old.Gid})
 	if err != nil {
 		return err

@@ -185,7 +185,7 @@ func (v *verifier) check(ctx context.Context, e fileExtent, repair bool) error {
 	case v.moved(ctx, e.ino, e.Extent):
 	case repair && !errors.Is(err, objstore.NoKey):
 		v.unrepaired = append(v.unrepaired, e)
-	case v.opt.Salvage && errors.Is(err, objstore.Corrupt) && storageFile.MatchString(e.path):
+	case v.opt.Salvage && errors.Is(err, objstore.Corrupt) && isStorageFile(e.path):
 		v.mdboxes[e.path] = append(v.mdboxes[e.path], lostExtent{e, err})
 	default:
 		v.report(ctx, e, err)

@@ -13,7 +13,10 @@ func TestLookupsDoNotAllocate(t *testing.T) {
 		for name := range strings.FieldsSeq(names) {
 			path := "/mail/alice/cur/" + name
 			count := testing.AllocsPerRun(100, func() {
-				_ = [...]bool{HasRole(name, roles), HasRole(name, ^roles), IsMessagePath(path), IsDboxFile(path), SuggestsMaildir(name), LockMark(name) == 0}
+				_ = [...]bool{
+					HasRole(name, roles), HasRole(name, ^roles), IsMessagePath(path), IsDboxFile(path),
+					SuggestsMaildir(name), IsIncomingName(name), LockMark(name) == 0,
+				}
 			})
 			if count != 0 {
 				t.Errorf("looking up %q allocates %v times", name, count)

@@ -43,6 +43,13 @@ func SuggestsMaildir(name string) bool {
 	return delivered || strings.Contains(name, FlagsMark)
 }
 
+// IsIncomingName reports whether a new file is named TIME.PROCESS.HOST, as a message is during its
+// delivery to Maildir or, after TempPrefix, to dbox.
+func IsIncomingName(name string) bool {
+	rest, ok := cutDeliveryTime(strings.TrimPrefix(name, TempPrefix))
+	return ok && strings.IndexByte(rest, '.') > 0
+}
+
 // BeginsLikeMessage reports whether a name begins with a digit, as most messages of Maildir and
 // Cyrus do. It is a hint for reading ahead, where the directory's name is unknown.
 func BeginsLikeMessage(name string) bool { return name != "" && onlyDigits(name[:1]) }

@@ -53,6 +53,7 @@ const (
 // Callers must not modify these lists.
 var (
 	// Parts are the subdirectories of a Maildir folder, in the order in which a message passes them.
+	// Create them in this order too: Dovecot takes a directory with cur for a complete folder.
 	Parts = []string{"tmp", "new", "cur"}
 	// MessageParts are the Parts that hold delivered messages.
 	MessageParts = []string{"new", "cur"}

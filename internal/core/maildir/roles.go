@@ -23,6 +23,7 @@ const (
 	FolderMarker                    // tells a folder from the inbox
 	OtherState                      // further files that a mail server maintains
 	Sieve                           // a filter script, as text or compiled
+	Attachment                      // a part of a dbox message, in Dovecot's mail_attachment_dir
 	SearchIndex                     // part of a full-text index, which the server can rebuild; frozen
 
 	Lock          // held by the file's existence, and not with fcntl as dovecot-vsize.lock is; frozen
@@ -71,6 +72,7 @@ var table = []struct {
 	{Lock, exact(UIDListLock, "dovecot-acl.lock", "dovecot-attributes.lock", ".dovecot.lda-dupes.lock")},
 	{Lock, expression("lock", `^dovecot\.(list\.|map\.)?index(\.pvt)?\.(log\.newlock|log\.lock|cache\.lock|thread\.lock)$`)},
 	{Lock | AmbiguousLock, exact("subscriptions.lock", ".subscriptions.lock")},
+	{Attachment, expression("-", `^[0-9a-f]{16,}-[0-9a-f]{32}`)}, // a hash and a GUID
 	{NewDboxFile, newDboxFile},
 	{DovecotTemporary, prefix(TempPrefix).except(newDboxFile)},
 	{DovecotTemporary, expression("temp.", `^temp\..+\.\d+\.[0-9a-f]+$`)}, // in Maildir++, where a dot begins a folder
@@ -81,7 +83,7 @@ var table = []struct {
 	// Courier; see also courierTags
 	{UIDs, prefix(CourierUIDList, CourierPOP3List)},
 	{Subscriptions, exact("courierimapsubscribed")},
-	{OtherState, prefix("courierimap", "courierpop3", "courier-imap.clockskew")},
+	{OtherState, prefix("courierimapsubscribed.", "courier-imap.clockskew")},
 	{OtherState, exact(":list")}, // in CourierKeywords
 	{Lock, exact(CourierLock)},
 

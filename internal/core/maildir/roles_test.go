@@ -7,7 +7,7 @@ import (
 
 // examples has names as the mail servers create them, under all their roles.
 var examples = map[Role]string{
-	0: "notes dovecot courier inbox u.1 m.1 12. 1700000000.M1P2.mx,S=10:2,S 1700000000.M1P2_0.mx 1700000000.M1P2_warn.mx " +
+	0: "notes dovecot courierimap inbox u.1 m.1 12. 1700000000.M1P2.mx,S=10:2,S 1700000000.M1P2_0.mx 1700000000.M1P2_warn.mx " +
 		"1700000000.M1P2.mail_imapuid 1700000000.M1P2.mx_pop3.example 1700000000.M1P2.mx.lock 1700000000.M1P2.mx.sieve",
 
 	DovecotLike:                          "dovecot.conf dovecot-users",
@@ -36,15 +36,15 @@ var examples = map[Role]string{
 	CourierTemporary: "1700000000.M1P2_courierlock.mx 1700000000.M1P2_imapuid_0.mx 1700000000.M1P2_imapsubscribe0.mx " +
 		"1700000000.M1P2_pop3.mx 1700000000.M1P2_acl.mx 1700000000.M1P2_snapshot.mx 1700000000.2_NeWmAiLdIrSiZe.mx",
 
-	QuotaUsage | Disposable:    "maildirsize",
-	FolderMarker:               "maildirfolder",
-	Subscriptions:              "subscriptions .subscriptions",
-	Sieve:                      "main.sieve 2026.svbin",
-	OtherState:                 ":list courier-imap.clockskew.chk cyrus.header cyrus.index.NEW cyrus.expunge cyrus.dav",
-	OtherState | UIDs:          "courierimapuiddb courierpop3dsizelist",
-	OtherState | Rights:        "courierimapacl",
-	OtherState | Subscriptions: "courierimapsubscribed",
-	SearchIndex:                "iamglass postlist.glass flintlock flatcurve-lock cyrus.squat db_0123456789abcdef0123456789abcdef_exp.db",
+	QuotaUsage | Disposable: "maildirsize",
+	FolderMarker:            "maildirfolder",
+	Subscriptions:           "subscriptions .subscriptions courierimapsubscribed",
+	Sieve:                   "main.sieve 2026.svbin",
+	OtherState:              ":list courier-imap.clockskew.chk cyrus.header cyrus.index.NEW cyrus.expunge cyrus.dav",
+	UIDs:                    "courierimapuiddb courierpop3dsizelist",
+	Attachment:              "0123456789abcdef0123-0123456789abcdef0123456789abcdef",
+	Rights:                  "courierimapacl",
+	SearchIndex:             "iamglass postlist.glass flintlock flatcurve-lock cyrus.squat db_0123456789abcdef0123456789abcdef_exp.db",
 }
 
 func TestRoles(t *testing.T) {
@@ -55,6 +55,17 @@ func TestRoles(t *testing.T) {
 					t.Errorf("HasRole(%q, %#x) is %v", name, role, got)
 				}
 			}
+		}
+	}
+}
+
+func TestIncomingNames(t *testing.T) {
+	for name, want := range map[string]bool{
+		"1700000000.M1P2.mx": true, ".temp.1700000000.P12Q0M3.mx": true,
+		"1700000000.jpg": false, "1700000000..mx": false, "2026.01.txt": false, ".temp.mx.12.0a1b": false,
+	} {
+		if IsIncomingName(name) != want {
+			t.Errorf("IsIncomingName(%q) is %v", name, !want)
 		}
 	}
 }

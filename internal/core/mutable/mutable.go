@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"slices"
 	"strings"
 
 	"pillarbox/internal/core/maildir"
@@ -17,22 +16,8 @@ import (
 // Mutable files then follow their directory's pool, because a restore would lack them otherwise.
 const UnshippedAttr = "pillarbox.ship.omits-bodies"
 
-var (
-	// prefixes also match lock files and temporary names.
-	prefixes = []string{
-		"dovecot.index", "dovecot.list.index", "dovecot.map.index", "dovecot.mailbox.log", "dovecot.lda-dupes", "dovecot.sieve", "dovecot.svbin",
-		"dovecot-uid", "dovecot-keywords", "dovecot-acl", "dovecot-attributes", "dovecot-virtual",
-		"courierimap", "courierpop3", "maildirsize",
-		"cyrus.index", "cyrus.cache", "cyrus.header", "cyrus.annotations",
-	}
-
-	// importNames are the temporary names under which package mailimport writes the files that can be large.
-	importNames = hashedNames(slices.Concat(maildir.XapianTables, []string{
-		maildir.UIDListFile, "dovecot.index", "dovecot.index.cache", "dovecot.index.log", "dovecot.index.log.2", "dovecot.index.thread",
-		"dovecot.list.index", "dovecot.list.index.log", "dovecot.map.index", "dovecot.map.index.log", "dovecot.map.index.log.2",
-		"courierimapuiddb", "courierpop3dsizelist",
-	}))
-)
+// importNames are the temporary names under which package mailimport writes the files that can be large.
+var importNames = hashedNames(maildir.LargeMetadata)
 
 // ImportPrefix begins every ImportName.
 const ImportPrefix = ".pbimport-"
@@ -54,13 +39,12 @@ func hashedNames(names []string) map[string]bool {
 // IsName reports whether a file with this name is mutable, or will be renamed to a mutable file.
 // Files that hold messages never are, even in mdbox and mbox.
 func IsName(name string) bool {
-	if name != "" && '0' <= name[0] && name[0] <= '9' { // Courier names its temporary files like messages
-		return strings.Contains(name, "_imapuid") || strings.Contains(name, "_pop3.")
+	const roles = maildir.Metadata | maildir.Sieve | maildir.Lock | maildir.SearchIndex | maildir.CourierTemporary
+	if maildir.HasRole(name, roles) {
+		return true
 	}
-	bare := strings.TrimPrefix(name, ".")
-	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(bare, p) }) ||
-		bare == "subscriptions" || name == ":list" || strings.HasSuffix(name, ".sieve") || strings.HasSuffix(name, ".svbin") ||
-		maildir.IsLockName(name) || maildir.IsSearchIndex(name) || importNames[name]
+	bare, hidden := strings.CutPrefix(name, ".") // rsync writes .NAME.RANDOM
+	return hidden && (maildir.HasRole(bare, roles) || importNames[name])
 }
 
 type contextKey struct{}

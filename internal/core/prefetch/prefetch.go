@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 )
@@ -99,7 +100,7 @@ func Select(v volume.View, ino objstore.Ino) (b Bundle, _ error) {
 // readDir leaves a directory with many messages empty.
 func readDir(v volume.View, dir objstore.Ino, limit int) (Dir, error) {
 	names, err := volume.ReadDir(v, dir, 0, messageEntries+1, false)
-	if err != nil || len(names) > messageEntries && IsMessageName(names[0].Name) && IsMessageName(names[messageEntries].Name) {
+	if err != nil || len(names) > messageEntries && maildir.BeginsLikeMessage(names[0].Name) && maildir.BeginsLikeMessage(names[messageEntries].Name) {
 		return Dir{Ino: dir}, err
 	}
 	limit = min(limit, dirEntries)
@@ -135,21 +136,13 @@ func (b *Bundle) AddBodies(read func(objstore.ChunkID) ([]byte, error)) {
 	}
 }
 
-// IsMessageName reports whether a name begins with a digit, as those of Maildir messages do.
-func IsMessageName(name string) bool { return name != "" && '0' <= name[0] && name[0] <= '9' }
+var towardsInbox = slices.Concat(maildir.RootNames, maildir.Parts, []string{"mail", maildir.DboxFolders, "INBOX", maildir.DboxMails})
 
 func leadsToInbox(name string) bool {
-	switch strings.ToLower(name) {
-	case "maildir", ".maildir", "mail", "cur", "new", "tmp", "sdbox", "mdbox", "mailboxes", "inbox", "dbox-mails":
-		return true
-	}
-	return false
+	return slices.ContainsFunc(towardsInbox, func(dir string) bool { return strings.EqualFold(dir, name) })
 }
 
+// isControlFile leaves out rotated logs, which are rarely read.
 func isControlFile(name string) bool {
-	if strings.HasSuffix(name, ".log.2") { // a rotated log, which is rarely read
-		return false
-	}
-	name = strings.TrimPrefix(name, ".")
-	return strings.HasPrefix(name, "dovecot") || strings.HasPrefix(name, "courier") || name == "maildirsize" || name == "subscriptions"
+	return maildir.HasRole(name, maildir.Metadata|maildir.DovecotLike) && !strings.HasSuffix(name, maildir.RotatedLogSuffix)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
@@ -70,7 +71,7 @@ var creationTime = regexp.MustCompile(`-\d{4}(\.\d\d){5}$`)
 // The domain is the first directory with a dot, or else the home's parent, unless that may be a hash.
 func GuessUser(home string) string {
 	names := strings.Split(home, "/")
-	if len(names) > 1 && slices.Contains([]string{"Maildir", ".maildir", "mdbox", "sdbox"}, names[len(names)-1]) {
+	if len(names) > 1 && slices.Contains(maildir.RootNames, names[len(names)-1]) {
 		names = names[:len(names)-1]
 	}
 	user, above := creationTime.ReplaceAllString(names[len(names)-1], ""), names[:len(names)-1]

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
@@ -22,16 +24,13 @@ var ErrMail = fmt.Errorf("mail requires a grant: %w", objstore.NotFound)
 
 var (
 	// mailboxNames are the directory names that identify a mailbox.
-	mailboxNames = []string{"Maildir", "mdbox", "sdbox", "dbox-Mails", ".imap"}
+	mailboxNames = []string{"Maildir", "mdbox", "sdbox", maildir.DboxMails, maildir.MboxIndexes}
 	// mailboxLayouts identify a mailbox by two of its subdirectories.
 	mailboxLayouts = []struct {
 		dir    string
 		beside []string
-	}{{"cur", []string{"new", "tmp"}}, {"mailboxes", []string{"storage"}}}
+	}{{"cur", []string{"new", "tmp"}}, {maildir.DboxFolders, []string{maildir.MdboxStorage}}}
 
-	// mailFile matches the paths of Maildir messages, mdbox storage and Dovecot
-	// indexes, even if the rest of the mailbox is missing.
-	MailFile = regexp.MustCompile(`(?s)(^|/)((cur|new|tmp)/(\d{9,}\.[^/]*|[^/]*:2,[^/]*)|storage/m\.\d+|dovecot(\.list|\.map)?\.index[^/]*|dovecot-uid[^/]*)$`)
 	// mboxStart matches the separator line that starts an mbox file.
 	mboxStart = regexp.MustCompile(`^From [^\n]*\d\d:\d\d`)
 )
@@ -46,6 +45,15 @@ func IsDomain(name string, uid uint32, owner *User) bool {
 	return strings.Contains(name, ".") && (owner == nil || uid != 0 && uid != owner.Uid)
 }
 
+// IsMailFile recognizes Maildir messages, mdbox storage, indexes and UID lists by their
+// keys, even if the rest of the mailbox is missing.
+func IsMailFile(key string) bool {
+	parent, name := path.Split(key)
+	dir := path.Base(parent)
+	isMessage := maildir.IsPart(dir) && maildir.SuggestsMaildir(name)
+	return isMessage || maildir.IsMdboxFile(dir, name) || maildir.HasRole(name, maildir.Index|maildir.UIDs)
+}
+
 // isMail reports whether a file is mail.
 func (b *Bucket) isMail(ctx context.Context, v *Version) (bool, error) {
 	if !isFile(&v.Attr) || v.Marker {
@@ -54,7 +62,7 @@ func (b *Bucket) isMail(ctx context.Context, v *Version) (bool, error) {
 	if uploaded, err := b.uploaded(ctx, v); uploaded || err != nil {
 		return false, err
 	}
-	if b.domain || MailFile.MatchString(v.Key) {
+	if b.domain || IsMailFile(v.Key) {
 		return true, nil
 	}
 	if markers, err := b.mailboxMarkers(ctx, v.Key); len(markers) > 0 || err != nil {
