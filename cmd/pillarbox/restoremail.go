@@ -92,7 +92,8 @@ func mergedText(m *restore.Merged, dryRun bool, began time.Time) string {
 		fmt.Fprintf(&text, "%s the whole account %s\n", verb, terminal.Quote(a.Path))
 		if !dryRun {
 			fmt.Fprintf(&text, "  To keep new mail from reusing UIDs, run: pillarbox skip-uids --since %s %s\n", formatTime(began), terminal.Escape(shellQuote(a.Path)))
-		} else if a.Messages > 0 {
+		}
+		if a.Messages > 0 && (dryRun || len(m.Failed) == 0) {
 			fmt.Fprintf(&text, "  It has %s.\n", plural.Count(a.Messages, "Maildir message", "Maildir messages"))
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/trash"
 )
@@ -155,8 +156,11 @@ func writeMoreSkipped(w io.Writer, total int) {
 
 func writeRestored(w io.Writer, r trash.Restored, dryRun bool) error {
 	var size uint64
-	verb := "restored"
+	verb, messages := "restored", 0
 	for _, it := range r.Restored {
+		if it.IsMessage() {
+			messages++
+		}
 		if size += it.Size; dryRun {
 			_, _ = fmt.Fprintf(w, "would restore %s\n", terminal.Quote(it.Path))
 		}
@@ -176,6 +180,9 @@ func writeRestored(w io.Writer, r trash.Restored, dryRun bool) error {
 	}
 	if len(r.Other) > 0 {
 		_, _ = fmt.Fprintln(w, "note: other files can redirect mail or damage a database; to restore them, give a file's path or add --all-files")
+	}
+	if messages > 0 && messages < len(r.Restored) {
+		_, _ = fmt.Fprintln(w, "note: the files include", plural.Count(messages, "message", "messages"))
 	}
 	for _, note := range r.Notes {
 		_, _ = fmt.Fprintln(w, "note:", note)

@@ -90,10 +90,11 @@ func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
 	c.Dboxes = slices.DeleteFunc(slices.Clone(t.dboxes), func(b Dbox) bool {
 		return !mountpoint.Within(b.Path, c.Path) && !mountpoint.Within(c.Path, b.Path)
 	})
-	live := &liveMessages{expected: map[placedName]bool{}, found: map[placedName]string{}, others: map[fingerprint][]*placedName{}}
+	expected := map[placedName]bool{}
+	live := newLiveMessages(func(place placedName) bool { return !expected[place] })
 	messages := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool { return !f.isMessage() })
 	for _, f := range messages {
-		live.expected[placeOf(f.path())] = true
+		expected[placeOf(f.path())] = true
 	}
 	if err := live.list(ctx, s.Path); err != nil {
 		return nil, err
@@ -180,9 +181,13 @@ func fingerprints(name string, a objstore.Attr) []fingerprint {
 
 // liveMessages lists the messages of an account while its user works.
 type liveMessages struct {
-	expected map[placedName]bool           // by the snapshot
-	found    map[placedName]string         // the path
-	others   map[fingerprint][]*placedName // found but not expected
+	mayBeMoved func(placedName) bool         // each match costs a stat
+	found      map[placedName]string         // the path
+	others     map[fingerprint][]*placedName // those that may be moved
+}
+
+func newLiveMessages(mayBeMoved func(placedName) bool) *liveMessages {
+	return &liveMessages{mayBeMoved: mayBeMoved, found: map[placedName]string{}, others: map[fingerprint][]*placedName{}}
 }
 
 // list makes at least two passes, because a message or a folder can move behind one.
@@ -215,7 +220,7 @@ func (l *liveMessages) list(ctx context.Context, account string) error {
 
 func (l *liveMessages) add(path string) error {
 	place := placeOf(path)
-	if l.found[place] == "" && !l.expected[place] {
+	if l.found[place] == "" && l.mayBeMoved(place) {
 		var st unix.Stat_t
 		if err := unix.Lstat(path, &st); err != nil {
 			return &fs.PathError{Op: "stat", Path: path, Err: err}

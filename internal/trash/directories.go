@@ -41,6 +41,7 @@ func (r *restore) create(ctx context.Context, d *directory) error {
 	if r.DryRun {
 		if _, _, err := lstat(d.path); isMissing(err) {
 			r.result.Directories++
+			return r.ensureParts(ctx, d)
 		}
 		return nil
 	}
@@ -64,14 +65,22 @@ func (r *restore) create(ctx context.Context, d *directory) error {
 		r.made[d.path] = true
 		err = r.restoreControl(ctx, d)
 	}
+	if err == nil {
+		err = r.ensureParts(ctx, d)
+	}
+	if err == nil && made { // before its entry leaves the trash
+		err = errors.Join(r.inDir(d.path, (*os.File).Sync), r.inDir(d.parent.path, (*os.File).Sync))
+	}
+	return err
+}
+
+// ensureParts completes a Maildir folder.
+func (r *restore) ensureParts(ctx context.Context, d *directory) (err error) {
 	for _, part := range maildirParts {
 		i := slices.IndexFunc(d.children, func(c *directory) bool { return filepath.Base(c.path) == part })
 		if err == nil && i >= 0 && d.isMaildir() {
 			err = r.ensure(ctx, d.children[i])
 		}
-	}
-	if err == nil && made { // before its entry leaves the trash
-		err = errors.Join(r.inDir(d.path, (*os.File).Sync), r.inDir(d.parent.path, (*os.File).Sync))
 	}
 	return err
 }

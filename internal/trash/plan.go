@@ -64,14 +64,18 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	if err != nil {
 		return nil, err
 	}
+	returned, err := r.returnedElsewhere(ctx, t, files)
+	if err != nil {
+		return nil, err
+	}
 	blocked := dboxConflicts(files)
 	for _, f := range files {
 		j := &job{file: f, dir: f.dir.path, name: f.Name}
 		switch {
+		case imported[f] || returned[f]:
+			j.err = unix.EEXIST
 		case blocked(f.dir):
 			j.err = errDboxConflict
-		case imported[f]:
-			j.err = unix.EEXIST
 		case f.isMessage():
 			j.err = r.planMessage(ctx, j)
 		default:

@@ -84,12 +84,29 @@ func TestSdboxFromTrashAndBackup(t *testing.T) {
 	expungeAll(t, c, "Work", 10)
 	ok(t, "LOGOUT", c.Logout().Wait())
 
-	wantOutput(t, true, "files restored: 10", "trash", "restore", u.home) // only Old has a conflict
+	wantOutput(t, false, "files restored: 10", "trash", "restore", u.home) // Old is present
 	s.refuse(t, "doveadm force-resync", conf, u.home)
 	u.doveadm(t, "force-resync", "-u", u.name, "*")
 	s.restore(t, "restored 0 messages; already present: 20", conf, u.home)
 	u.wantTen(t, "Work", "both restores")
 	u.wantTen(t, "Old", "both restores", "Tax")
+}
+
+func TestEmptiedMailReturnsOnce(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Work")
+	s.backUp(t)
+	ok(t, "CREATE", c.Create("Trash", nil).Wait())
+	_, err := c.Move(all(), "Trash").Wait()
+	ok(t, "MOVE", err)
+	expungeAll(t, c, "Trash", 10)
+	ok(t, "DELETE", c.Delete("Work").Wait())
+	s.restore(t, "4 directories", "--dry-run", u.home)
+	s.restore(t, "4 directories", u.home)
+	wantOutput(t, false, "files restored: 0", "trash", "restore", u.home)
+	u.wantTen(t, "Work", "both restores")
 }
 
 func TestRestoreReplacedMessages(t *testing.T) {
