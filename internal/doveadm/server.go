@@ -47,6 +47,14 @@ func (s *Server) Runs(ctx context.Context) bool {
 	return s.err == nil
 }
 
+// CheckConf fails if Conf is set and unusable.
+func (s *Server) CheckConf(ctx context.Context) error {
+	if s.Conf == "" || s.Runs(ctx) || errors.Is(s.err, errNotRunning) {
+		return nil
+	}
+	return s.err
+}
+
 // User finds the user whose inbox is in an account. It creates nothing.
 func (s *Server) User(ctx context.Context, account string) (*User, error) {
 	if !s.Runs(ctx) {

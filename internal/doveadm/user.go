@@ -5,8 +5,11 @@ import (
 	"encoding/hex"
 	"fmt"
 	"os"
+	"os/exec"
+	"os/user"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"pillarbox/internal/core/maildir"
@@ -78,6 +81,31 @@ func (u *User) nameOf(ctx context.Context, dir string) (string, error) {
 		}
 	}
 	return "", nil
+}
+
+// SystemUser returns the user ID with which Dovecot reads the mail.
+func (u *User) SystemUser(ctx context.Context) (uint32, error) {
+	out, err := exec.CommandContext(ctx, "doveadm", slices.Concat(u.options, []string{"user", "-f", "uid", "--"}, u.user[1:])...).Output()
+	if err != nil {
+		return 0, fmt.Errorf("doveadm user: %w", err)
+	}
+	text := strings.TrimSpace(string(out))
+	if named, err := user.Lookup(text); err == nil {
+		text = named.Uid
+	}
+	uid, err := strconv.ParseUint(text, 10, 32)
+	return uint32(uid), err
+}
+
+// NestsFolders reports whether the user's Maildir has LAYOUT=fs. Top is its path, or "" if the layout is unknown.
+func (u *User) NestsFolders(ctx context.Context) (top string, nests bool) {
+	const name = "probe"
+	for _, prefix := range []string{"", "INBOX.", "INBOX/"} {
+		if dir, err := u.path(ctx, "mailbox", prefix+name); err == nil && filepath.Dir(dir) == u.inbox { // a wrong prefix may be invalid
+			return u.inbox, filepath.Base(dir) == name
+		}
+	}
+	return "", false
 }
 
 // Location is the top directory of a Maildir or dbox that has an inbox.

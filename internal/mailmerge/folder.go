@@ -30,6 +30,9 @@ const (
 // RightsFiles control who may use a folder. The first is Dovecot's ACL.
 var RightsFiles = []string{"dovecot-acl", "dovecot-shared", "courierimapacl"}
 
+// MaxRightsSize limits how much of such a file is read.
+const MaxRightsSize = 1 << 20
+
 // MaxAdd is how many messages one call of Folder.Add should create.
 const MaxAdd = 32
 

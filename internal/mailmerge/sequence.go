@@ -24,7 +24,7 @@ type Plan struct {
 // Account is the destination of a Plan. It need not exist.
 type Account struct {
 	Path   string
-	Doubt  error // why the mail may belong to another person
+	Doubt  error // why nothing may be added, such as a new owner
 	Quotas func(context.Context) (quota.Status, error)
 	Space  func(context.Context) (objstore.StatFS, error) // nil if the plan takes none of the store's disk space
 }

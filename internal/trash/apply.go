@@ -19,6 +19,9 @@ import (
 // apply begins with subscriptions and rights. After an interruption, the folders would no longer look new.
 func (p *plan) apply(ctx context.Context) error {
 	dirs := p.newDirs()
+	for _, d := range dirs {
+		d.missing = true
+	}
 	if !p.DryRun {
 		if err := p.subscribe(ctx, dirs); err != nil {
 			p.fail(p.target, err) // the mail does not depend on it
@@ -29,18 +32,9 @@ func (p *plan) apply(ctx context.Context) error {
 			}
 		}
 	}
-	var batch []*job
-	var size uint64
-	for _, j := range p.jobs {
-		if j.err == nil {
-			j.err = p.prepare(ctx, j)
-		}
-		if batch, size = append(batch, j), size+j.Attr.Size; len(batch) == batchFiles || size >= batchBytes {
-			if err := p.runBatch(ctx, batch); err != nil {
-				return err
-			}
-			batch, size = nil, 0
-		}
+	batch, err := p.runAllButLast(ctx)
+	if err != nil {
+		return err
 	}
 	for _, d := range p.dirs {
 		if err := p.ensure(ctx, d); err != nil {
@@ -50,7 +44,34 @@ func (p *plan) apply(ctx context.Context) error {
 	if err := p.runBatch(ctx, batch); err != nil || p.DryRun {
 		return err
 	}
+	if err := p.reopen(ctx); err != nil {
+		return err
+	}
+	if err := p.removeEntries(ctx, batch); err != nil {
+		return err
+	}
 	return p.resetRightsList(append(dirs, p.rights...)...)
+}
+
+// runAllButLast prepares all jobs, and returns the last batch.
+func (p *plan) runAllButLast(ctx context.Context) (batch []*job, _ error) {
+	var size uint64
+	for _, j := range p.jobs {
+		if len(batch) == batchFiles || size >= batchBytes {
+			if err := p.runBatch(ctx, batch); err != nil {
+				return nil, err
+			}
+			if err := p.removeEntries(ctx, batch); err != nil {
+				return nil, err
+			}
+			batch, size = nil, 0
+		}
+		if j.err == nil {
+			j.err = p.prepare(ctx, j)
+		}
+		batch, size = append(batch, j), size+j.Attr.Size
+	}
+	return batch, nil
 }
 
 // prepare creates the directory of a file, and gives a message the keyword letters of its folder.
@@ -126,7 +147,11 @@ func (p *plan) copyBatch(ctx context.Context, batch []*job) {
 			others = append(others, j)
 		}
 	}
-	inParallel(others, func(j *job) { j.err = p.copyFile(ctx, j.file, j.dir, j.name) })
+	inParallel(others, func(j *job) {
+		if j.err = p.copyFile(ctx, j.file, j.dir, j.name); errors.Is(j.err, unix.EEXIST) && j.conflicts() {
+			j.err = errDboxConflict // a delivery has taken the name since the plan
+		}
+	})
 	for path, all := range messages {
 		slices.SortFunc(all, func(a, b *job) int { return cmp.Compare(a.name, b.name) }) // the order of their UIDs
 		for jobs := range slices.Chunk(all, mailmerge.MaxAdd) {
@@ -138,7 +163,7 @@ func (p *plan) copyBatch(ctx context.Context, batch []*job) {
 	}
 }
 
-// runBatch copies some files, makes them durable, and removes their entries from the trash.
+// runBatch copies some files, and makes them durable.
 func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 	if !p.DryRun {
 		if err := p.markBatch(ctx, batch); err != nil {
@@ -178,8 +203,13 @@ func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 	for dir := range written {
 		failed = errors.Join(failed, p.inDir(dir, (*os.File).Sync))
 	}
-	if failed != nil || p.snapshot != nil {
-		return failed
+	return failed
+}
+
+// removeEntries takes a finished batch out of the trash.
+func (p *plan) removeEntries(ctx context.Context, batch []*job) error {
+	if p.DryRun || p.snapshot != nil {
+		return nil
 	}
 	if err := p.markRestored(ctx, batch); err != nil {
 		return err

@@ -28,6 +28,9 @@ func (p *plan) check(ctx context.Context) error {
 		return nil
 	}
 	p.user = p.seq.user(ctx, p.target)
+	if err := p.checkAccess(ctx); err != nil {
+		return err
+	}
 	if err := p.checkLayout(ctx); err != nil {
 		return err
 	}

@@ -140,6 +140,10 @@ func (c *Comparison) locate(path string) bool {
 			c.Path = c.tree.presentPath(c.Path)
 			return true
 		}
+		if earlier := c.tree.earlier[c.Path]; earlier != "" {
+			c.Path = earlier
+			return true
+		}
 	}
 	c.Path, c.inboxOnly = filepath.Dir(path), true
 	return namesInbox(path) && has(c.Path, "cur")

@@ -15,7 +15,12 @@ var errMdboxUnindexed = errors.New("the mdbox's index may lack the messages of a
 
 // isUnindexed reports whether a dbox file returns without its index.
 func (p *plan) isUnindexed(j *job) bool {
-	return !j.isMessage() && (!p.made[j.dir] || j.file.dir.unindexed)
+	if j.isMessage() {
+		return false
+	}
+	box := j.file.dir.parent
+	newFolders := !isMessagePath(j.path()) && box != nil && box.removed() && !p.made[box.path] // of an mdbox
+	return !p.made[j.dir] || j.file.dir.unindexed || newFolders
 }
 
 // awaitsResync reports whether a mail file fails with errMdboxUnindexed.

@@ -14,6 +14,8 @@ import (
 var errDboxConflict = errors.New("newer dbox mail has taken the file names; unless a backup has already restored this mail, " +
 	"move the new account or folder aside, repeat the restore, and then merge the new mail with 'doveadm import'")
 
+var errDboxElsewhere = errors.New("from the trash, dbox mail can only return to its own place; leave out --to, or restore from a backup")
+
 const (
 	noteResync     = "Dovecot does not show the restored dbox messages yet; run: doveadm force-resync -u USER '*'"
 	noteSdboxFlags = "sdbox messages return from the trash without flags and keywords, because Dovecot has removed those from its index"

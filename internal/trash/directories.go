@@ -51,7 +51,7 @@ func (r *restore) create(ctx context.Context, d *directory) error {
 		}
 		return r.makeLike(ctx, d.parent.path, lostDir, filepath.Base(d.path))
 	}
-	made, err := r.makeDir(ctx, d.parent.path, filepath.Base(d.path), d.attr)
+	made, err := r.makeRemoved(ctx, d)
 	if err == nil {
 		err = r.checkEncryption(ctx, d.attr.Ino.Volume(), d.path)
 	}
@@ -60,10 +60,15 @@ func (r *restore) create(ctx context.Context, d *directory) error {
 			return unix.Unlinkat(int(dir.Fd()), filepath.Base(d.path), unix.AT_REMOVEDIR)
 		}))
 	}
-	if err == nil && made {
+	if made {
 		r.result.Directories++
+	}
+	resumed := r.inClosed(d.path) && !r.made[d.path]
+	if made = made || resumed; err == nil && made {
 		r.made[d.path] = true
 		err = r.restoreControl(ctx, d)
+	} else if err == nil && d.missing && !r.made[d.path] { // a delivery was faster
+		err = r.copyRights(ctx, d)
 	}
 	if err == nil {
 		err = r.ensureParts(ctx, d)
@@ -72,6 +77,13 @@ func (r *restore) create(ctx context.Context, d *directory) error {
 		err = errors.Join(r.inDir(d.path, (*os.File).Sync), r.inDir(d.parent.path, (*os.File).Sync))
 	}
 	return err
+}
+
+func (r *restore) makeRemoved(ctx context.Context, d *directory) (made bool, _ error) {
+	if r.closed[d.path] != nil {
+		return r.makeClosed(d)
+	}
+	return r.makeDir(ctx, d.parent.path, filepath.Base(d.path), d.attr)
 }
 
 // ensureParts completes a Maildir folder.

@@ -59,8 +59,8 @@ func (p *plan) checkLayout(ctx context.Context) error {
 	return nil
 }
 
-// CheckLayout refuses to restore a whole account in a format that Dovecot no longer uses for it.
-func (s *Sequence) CheckLayout(ctx context.Context, c *Comparison) error {
+// CheckWhole refuses to restore a whole account with an owner or a format that Dovecot no longer uses for it.
+func (s *Sequence) CheckWhole(ctx context.Context, c *Comparison) error {
 	var locations []doveadm.Location
 	for path := range c.tree.paths {
 		if top, found := strings.CutSuffix(path, dboxInbox); found {
@@ -69,10 +69,27 @@ func (s *Sequence) CheckLayout(ctx context.Context, c *Comparison) error {
 			locations = append(locations, doveadm.Location{Path: top})
 		}
 	}
-	if u := s.user(ctx, c.tree.top.path); u != nil {
-		return withAdvice(u.CheckLayout(ctx, locations), adviceCopy)
+	u := s.user(ctx, c.tree.top.path)
+	if u == nil {
+		return nil
 	}
-	return nil
+	reader, _ := systemUser(ctx, u)
+	if err := checkEarlierOwner(c.tree.oldOwner, reader); err != nil {
+		return err
+	}
+	return withAdvice(u.CheckLayout(ctx, locations), adviceCopy)
+}
+
+// askLayout finds out how Dovecot would store the folder of RestoreOptions.To. An account may have no folder to go by.
+func (r *restore) askLayout(ctx context.Context, account string) {
+	if r.To.name == "" {
+		return
+	}
+	if u := r.seq.user(ctx, account); u != nil {
+		if top, nests := u.NestsFolders(ctx); top != "" {
+			r.layouts = map[string]bool{top: nests}
+		}
+	}
 }
 
 func withAdvice(err error, advice string) error {

@@ -266,7 +266,10 @@ func (r *restore) publicTopOf(folder *directory) *directory {
 
 // nestsFolders reports whether a Maildir has Dovecot's LAYOUT=fs: its folders' names begin with no dot.
 func (r *restore) nestsFolders(top *directory) bool {
-	nests, known := r.nested[top]
+	nests, known := r.layouts[top.path]
+	if !known {
+		nests, known = r.nested[top]
+	}
 	if known {
 		return nests
 	}

@@ -28,7 +28,7 @@ var folderFiles = []string{"maildirfolder", "subscriptions", ".subscriptions", "
 // redirect mail, and an old journal can damage a database. It also returns the directories
 // that only those files need.
 func (r *restore) withoutOthers(ctx context.Context, t *tree, files []*file) (rest []*file, unneeded map[*directory]bool) {
-	if r.AllFiles || !exists(t.top.path, ".") || !t.isMailAccount() {
+	if r.AllFiles || !exists(t.top.path, ".") || isClosed(t.top.path) || !t.isMailAccount() {
 		return files, nil
 	}
 	unneeded = map[*directory]bool{}

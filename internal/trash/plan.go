@@ -58,6 +58,7 @@ type plan struct {
 func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*directory) (*plan, error) {
 	r.folders, r.claimed, r.made, r.account = map[string]*folder{}, map[string]bool{}, map[string]bool{}, t.top
 	p := &plan{restore: r, tree: t, target: r.To.Account(t.top.path)}
+	r.askLayout(ctx, p.target)
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.total += int64(len(files))
 	imported, err := r.importedAgain(ctx, files)
@@ -74,6 +75,8 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 		switch {
 		case imported[f] || returned[f]:
 			j.err = unix.EEXIST
+		case r.To.IsSet() && !f.isMessage():
+			j.err = errDboxElsewhere
 		case blocked(f.dir):
 			j.err = errDboxConflict
 		case f.isMessage():
@@ -87,6 +90,7 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	p.dirs = slices.DeleteFunc(dirs, func(d *directory) bool {
 		return d.finished || unneeded[d] || blocked(d) || strings.Contains(d.path, "/.s3/uploads/")
 	})
+	p.planClosed()
 	return p, p.adopt()
 }
 

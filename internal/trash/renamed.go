@@ -14,19 +14,28 @@ import (
 // livePath returns the present path of a snapshot's directory. It follows a folder that the user
 // has renamed, but not into the IMAP folder Trash, and not out of its Maildir.
 func (t *snapshotTree) livePath(f *file) string {
-	live := t.live[f.Ino]
-	if live == nil || live.path == f.path() || isMaildirName(f.Name) {
+	now := t.movedTo(f)
+	if now == "" || isMaildirName(f.Name) {
 		return f.path()
+	}
+	if isTrashFolder(t.top.path, now) || slices.ContainsFunc(strings.Split(now, "/"), volume.IsDeletionName) || !t.isFolderRename(f, now) {
+		return f.path()
+	}
+	t.renamed[f.path()] = now
+	return now
+}
+
+// movedTo returns the path of a snapshot's directory if it has another one now, or else "".
+func (t *snapshotTree) movedTo(f *file) string {
+	live := t.live[f.Ino]
+	if live == nil || live.path == f.path() {
+		return ""
 	}
 	// A restored store can issue an inode number again. A directory's atime is that of its creation.
 	var st unix.Stat_t
 	if unix.Lstat(live.path, &st) != nil || st.Atim.Nano() != f.Attr.Atime {
-		return f.path()
+		return ""
 	}
-	if isTrashFolder(t.top.path, live.path) || slices.ContainsFunc(strings.Split(live.path, "/"), volume.IsDeletionName) || !t.isFolderRename(f, live.path) {
-		return f.path()
-	}
-	t.renamed[f.path()] = live.path
 	return live.path
 }
 

@@ -50,13 +50,15 @@ type restore struct {
 	result  Restored
 	gone    removal
 	total   int64
-	ready   map[*directory]error // directories that exist, or why not
-	folders map[string]*folder   // by path
-	claimed map[string]bool      // paths of other files
-	made    map[string]bool      // paths of the directories that were created
-	nested  map[*directory]bool  // see nestsFolders
-	account *directory           // the top of the current volume
-	held    bool                 // the current volume has a hold
+	ready   map[*directory]error  // directories that exist, or why not
+	folders map[string]*folder    // by path
+	claimed map[string]bool       // paths of other files
+	made    map[string]bool       // paths of the directories that were created
+	nested  map[*directory]bool   // see nestsFolders
+	closed  map[string]*directory // by path; see planClosed
+	layouts map[string]bool       // nestsFolders according to Dovecot, by path
+	account *directory            // the top of the current volume
+	held    bool                  // the current volume has a hold
 
 	named     map[string]bool // paths of the accounts reached so far
 	refused   map[string]bool // those that a check has stopped
@@ -120,7 +122,7 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		return nil
 	}
 	var doubt error
-	top.replaced = top.removed() && exists(top.path, ".") && !isUnfinished(top.path, top.attr)
+	top.replaced = top.removed() && exists(top.path, ".") && !isUnfinished(top.path, top.attr) && !isClosed(top.path)
 	if reused := top.replaced || top.removed() && r.named[top.path]; reused && r.To.path == "" {
 		if doubt = r.checkReusedName(top.path); doubt == nil && len(files) > 0 {
 			r.note(fmt.Sprintf("this includes files of an earlier account %q, which was removed at %s; --since can leave them out",
@@ -142,7 +144,7 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		r.fail(top.path, err)
 		return nil
 	} else if err != nil {
-		return err
+		return p.explainClosed(err)
 	}
 	return errors.Join(r.finish(ctx, p.target), p.restoreHome(ctx, home))
 }

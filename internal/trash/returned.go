@@ -2,29 +2,29 @@ package trash
 
 import "context"
 
-// returnedElsewhere finds the messages from the IMAP folder Trash that another folder has again.
-// A backup returns them to the folder that they were deleted from.
+// returnedElsewhere finds the expunged messages that another folder has again. A backup has returned
+// them there, or the user has moved them since. A deleted folder returns whole.
 func (r *restore) returnedElsewhere(ctx context.Context, t *tree, files []*file) (map[*file]bool, error) {
 	if r.snapshot != nil || r.To.IsSet() {
 		return nil, nil
 	}
-	elsewhere := func(folder string) bool { return !isTrashFolder(t.top.path, folder) }
-	emptied := map[string][]*file{}
+	expunged := map[string][]*file{}
 	for _, f := range files {
-		if place := placeOf(f.path()); f.isMessage() && f.path() != r.Path && !elsewhere(place.folder) {
-			emptied[place.name] = append(emptied[place.name], f)
+		if place := placeOf(f.path()); f.isMessage() && f.path() != r.Path && !f.dir.removed() {
+			expunged[place.name] = append(expunged[place.name], f)
 		}
 	}
-	if len(emptied) == 0 {
+	if len(expunged) == 0 {
 		return nil, nil
 	}
-	live := newLiveMessages(func(place placedName) bool { return emptied[place.name] != nil })
+	live := newLiveMessages(func(place placedName) bool { return expunged[place.name] != nil })
 	if err := live.list(ctx, t.top.path); err != nil {
 		return nil, err
 	}
 	returned := map[*file]bool{}
-	for _, copies := range emptied {
+	for _, copies := range expunged {
 		for _, f := range copies {
+			elsewhere := func(folder string) bool { return folder != f.folder().path && !isTrashFolder(t.top.path, folder) }
 			if returned[f] = live.take(f, elsewhere) != ""; returned[f] {
 				r.note(noteMoved)
 			}

@@ -15,8 +15,6 @@ import (
 	"pillarbox/objstore"
 )
 
-const maxRightsSize = 1 << 20
-
 // addRights records a file that controls access to the directory, unless a newer one has its name.
 func (d *directory) addRights(f *file) (isRights bool) {
 	isRights = slices.Contains(mailmerge.RightsFiles, f.Name)
@@ -67,12 +65,12 @@ func (m *Mount) compareRights(ctx context.Context, d *directory, unused bool) (m
 			continue
 		}
 		var old strings.Builder
-		if err := m.read(ctx, &old, f, maxRightsSize); err != nil {
+		if err := m.read(ctx, &old, f, mailmerge.MaxRightsSize); err != nil {
 			return false, fmt.Errorf("read the earlier %q: %w", f.path(), err)
 		}
 		live, err := os.Readlink(f.path())
 		if err != nil || f.Attr.Mode&objstore.ModeType != objstore.ModeSymlink {
-			live, err = destination{m}.Read(ctx, f.path(), maxRightsSize)
+			live, err = destination{m}.Read(ctx, f.path(), mailmerge.MaxRightsSize)
 		}
 		if err != nil {
 			return false, err

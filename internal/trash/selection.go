@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	noteIntoTrash = "mail that was emptied from the IMAP folder Trash returns there, until the user empties it again; --to FOLDER puts it elsewhere, " +
+	noteIntoTrash = "mail that was emptied from the IMAP folder Trash returns there, until the user empties it again; --to FOLDER puts Maildir messages elsewhere, " +
 		"and 'pillarbox restore' from a backup returns it to its earlier folders"
 	noteSeeTrash = "mail programs delete through the IMAP folder Trash, and mail was emptied from there; restore that folder's path with --to FOLDER"
 	// NoteCopyInTrash says that a restore from a snapshot does not count the IMAP folder Trash.
@@ -47,7 +47,7 @@ func (f *file) within(path string) bool { return f.path() == path || f.dir.withi
 // selected returns the entries of the trash that the options ask for.
 func (r *restore) selected(t *tree) (files []*file, dirs []*directory) {
 	for _, f := range t.files {
-		excluded := f.isControl() || r.To.IsSet() && !f.isMessage() || r.Shallow && f.item().Folder != r.Path
+		excluded := f.isControl() || r.To.IsSet() && !f.isMessage() && !f.holdsMail() || r.Shallow && f.item().Folder != r.Path
 		if !excluded && r.includes(f.Deleted) && f.within(r.Path) {
 			files = append(files, f)
 		}

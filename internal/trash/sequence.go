@@ -51,6 +51,9 @@ func (s *Sequence) Note(text string) {
 
 // Run checks, applies and confirms a plan. Doubt is the result of CheckOwner. Apply must call Adding.
 func (s *Sequence) Run(ctx context.Context, account string, doubt error, p mailmerge.Plan) error {
+	if doubt == nil && p.Need != (quota.Amount{}) {
+		doubt = s.dovecot.CheckConf(ctx)
+	}
 	a := mailmerge.Account{Path: account, Doubt: doubt, Quotas: func(ctx context.Context) (quota.Status, error) {
 		ino, _, err := lstat(nearestExisting(account))
 		if err != nil {

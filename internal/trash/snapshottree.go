@@ -29,6 +29,7 @@ type snapshotTree struct {
 
 	live    map[objstore.Ino]*directory // the directories that the account has now
 	renamed map[string]string           // the present paths of folders
+	earlier map[string]string           // the earlier paths of dbox folders, by their present ones
 
 	oldOwner, newOwner objstore.Attr
 }
@@ -55,6 +56,7 @@ func (m *Mount) readSnapshot(ctx context.Context, s *Snapshot) (*snapshotTree, e
 	t.volume, t.top = s.Top.Volume(), &directory{path: s.Path, parent: &directory{path: filepath.Dir(s.Path)}}
 	t.known, t.filled = map[objstore.Ino]*directory{}, map[*directory]bool{}
 	t.live, t.renamed, t.amounts = map[objstore.Ino]*directory{}, map[string]string{}, map[objstore.Ino]quota.Amount{}
+	t.earlier = map[string]string{}
 	if err := m.findLive(ctx, &directory{path: s.Path}, t.volume, t.live); err != nil {
 		return nil, err
 	}
@@ -114,6 +116,9 @@ func (t *snapshotTree) readDir(ctx context.Context, d *directory, ino objstore.I
 		t.record(f)
 		switch rights := !f.Attr.IsDir() && d.addRights(f); {
 		case box != nil && f.Attr.IsDir():
+			if now := t.movedTo(f); now != "" {
+				t.earlier[now] = f.path()
+			}
 			err = t.readDir(ctx, &directory{path: f.path()}, f.Ino, box)
 		case box != nil:
 			box.Files, box.Partial = append(box.Files, f.Ino), box.Partial && f.Name != mailmerge.IndexLog

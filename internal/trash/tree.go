@@ -30,6 +30,7 @@ type directory struct {
 	entries   []objstore.TrashID
 	deleted   int64
 	byServer  bool // Dovecot deleted it, or a directory above
+	missing   bool // when the restore began to apply its plan
 	unindexed bool // it was restored without its index
 	children  []*directory
 	control   []*file // newest first

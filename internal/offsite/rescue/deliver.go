@@ -65,6 +65,9 @@ func (a *account) openFolder(ctx context.Context, src *node) (*folderMerge, erro
 		return nil, err
 	}
 	dst := a.folderFor(ctx, src)
+	if err := a.checkRights(ctx, src, dst); err != nil {
+		return nil, err
+	}
 	m := &folderMerge{account: a, dst: dst, folder: mailmerge.NewFolder(destination{a.to.FS}, dst.path(), a.opt.DryRun)}
 	if _, err := a.from.Lookup(ctx, src.attr.Ino, maildir.UIDListFile); err != nil {
 		_, err = a.resolve(ctx, dst, false)
@@ -91,11 +94,19 @@ func (a *account) openFolder(ctx context.Context, src *node) (*folderMerge, erro
 	return m, a.makeFolder(ctx, dst, cur)
 }
 
+// liveDir returns a directory of the source as the target has it, under any name, or nil.
+func (a *account) liveDir(src *node) *node {
+	if live := a.dirs[src.attr.Ino]; live != nil && live.attr.Atime == src.attr.Atime { // the time of its creation
+		return live
+	}
+	return nil
+}
+
 // folderFor returns a folder's place in the target. It follows a rename within the folder's
 // Maildir, unless that has deleted the folder.
 func (a *account) folderFor(ctx context.Context, src *node) *node {
-	same, live := a.moved(src, a.target), a.dirs[src.attr.Ino]
-	if live == nil || live.attr.Atime != src.attr.Atime { // a directory's atime is that of its creation
+	same, live := a.moved(src, a.target), a.liveDir(src)
+	if live == nil {
 		return same
 	}
 	inbox := src

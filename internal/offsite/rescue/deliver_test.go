@@ -80,6 +80,20 @@ func TestNewFolderKeepsRightsAndSubscription(t *testing.T) {
 	live.wantText("/alice/subscriptions", "V\t2\n\nSent\nWork\tStaff\n")
 }
 
+func TestFolderWithOtherRightsIsRefused(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	lost := live.fork()
+	lost.put("/alice/.Staff/cur/1")
+	lost.appendTo("/alice/.Staff/dovecot-acl", "anyone\n")
+	live.put("/alice/cur/new", "/alice/.Staff/cur/2")
+	if report, _ := live.try(Options{}, lost); len(report.Delivered) > 0 || !strings.Contains(fmt.Sprint(report.Failed), "other rights") {
+		t.Errorf("got %+v", report)
+	}
+	live.appendTo("/alice/.Staff/dovecot-acl", "anyone\n")
+	live.want("delivered", live.rescue(lost).Delivered, "/alice/.Staff/cur/1")
+}
+
 func TestRenamedFolderIsFound(t *testing.T) {
 	live := newStore(t, "a")
 	live.put("/alice/cur/old", "/alice/.Work/cur/1", "/alice/.Junk/cur/2")

@@ -11,6 +11,35 @@ import (
 	"pillarbox/objstore"
 )
 
+// checkRights keeps mail out of a folder that was created again, and that other people could read.
+func (a *account) checkRights(ctx context.Context, src, dst *node) error {
+	if _, err := a.resolve(ctx, dst.child("cur", src.attr), false); objstore.Gone(err) {
+		return nil
+	}
+	if live := a.liveDir(src); live != nil && live.path() == dst.path() {
+		return nil
+	}
+	for _, name := range mailmerge.RightsFiles {
+		attr, err := a.from.Lookup(ctx, src.attr.Ino, name)
+		if objstore.Gone(err) || attr.Mode&objstore.ModeType == objstore.ModeSymlink {
+			continue
+		}
+		var earlier, now string
+		if err == nil {
+			earlier, err = readText(ctx, a.from.FS, attr, mailmerge.MaxRightsSize)
+		}
+		if err == nil {
+			now, err = destination{a.to.FS}.Read(ctx, path.Join(dst.path(), name), mailmerge.MaxRightsSize)
+		}
+		if err != nil {
+			return fmt.Errorf("compare the folder's %s: %w", name, err)
+		} else if now != earlier {
+			return fmt.Errorf("%q was created again with other rights (%s); rename it or give it the earlier rights, and repeat the command", dst.path(), name)
+		}
+	}
+	return nil
+}
+
 // prepareNewFolder gives a folder that the target lacks its rights and its subscription.
 func (a *account) prepareNewFolder(ctx context.Context, src, dst *node) error {
 	if _, err := a.resolve(ctx, dst.child("cur", src.attr), false); !objstore.Gone(err) {

@@ -88,7 +88,7 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 		d.live, err = doveadm.Live(ctx, d.DovecotConf, d.snapshot.Path, d.box.Path)
 	}
 	if err != nil {
-		return d.byHand(fmt.Errorf("%w; Dovecot must run on this host, and may need --dovecot-conf", err))
+		return d.byHand(fmt.Errorf("%w; Dovecot must run on this host and use this format for the account, and may need --dovecot-conf", err))
 	}
 	if !d.gone {
 		if d.names, err = d.live.Namespace(ctx); err != nil {

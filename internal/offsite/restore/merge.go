@@ -218,10 +218,13 @@ func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *trash.Snapshot
 	}
 	return m.seq.Run(ctx, s.Path, nil, mailmerge.Plan{
 		Need:  need,
-		Check: func(ctx context.Context) error { return m.seq.CheckLayout(ctx, c) },
+		Check: func(ctx context.Context) error { return m.seq.CheckWhole(ctx, c) },
 		Apply: func(ctx context.Context) error {
 			copied, err := m.copyAccount(ctx, rd, s, c)
 			if err != nil {
+				if rd.target(s.Top, s.Path).Interrupted() {
+					m.r.opt.Log.Warn("the account stays closed, and its new mail is deferred, until you repeat the command", "account", s.Path)
+				}
 				return err
 			}
 			m.noteDamage(copied)
@@ -244,6 +247,7 @@ func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *trash.Snapshot
 // copyAccount gives each file its name only after it has read all of it. A dry run only reads the mail.
 func (m *merger) copyAccount(ctx context.Context, rd *reader, s *trash.Snapshot, c *trash.Comparison) (*export.Report, error) {
 	if m.DryRun {
+		m.seq.Note(trash.NoteClosed)
 		damaged, err := c.DamagedMail(ctx)
 		return &export.Report{Damaged: damaged}, err
 	}

@@ -1,0 +1,97 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"pillarbox/test/harness"
+)
+
+// TestDeliveryDuringDboxRestore kills a restore as soon as the account exists, and delivers to it.
+func TestDeliveryDuringDboxRestore(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	for _, format := range []string{"sdbox", "mdbox"} {
+		t.Run(format, func(t *testing.T) {
+			u := newLayoutUser(t, s.site, "mail_location = "+format+":~/mail")
+			c := u.login(t, u.name, nil)
+			fillFolder(t, c, "Work")
+			ok(t, "APPEND", appendMessage(c, []byte("Subject: old\r\n\r\n")))
+			ok(t, "LOGOUT", c.Logout().Wait())
+			must(t, 0, "sh", "-ec", `cd "$0"; for n in $(seq 300); do echo text >note$n; done`, u.home) // more than one batch
+			harness.Eventually(t, "the home is removed", func() bool { return os.RemoveAll(u.home) == nil })
+			restore := []string{"trash", "restore", "--dovecot-conf", u.conf}
+			wantOutput(t, true, "only return to its own place", append(restore, "--to", "Restored", u.home)...)
+			deliver := func() error {
+				save := exec.Command("doveadm", "-c", u.conf, "save", "-u", u.name)
+				save.Stdin = strings.NewReader("Subject: new\n\n")
+				return save.Run()
+			}
+
+			first := exec.Command(harness.Binary(t), append(restore, u.home)...)
+			ok(t, "starting the restore", first.Start())
+			for end := time.Now().Add(time.Minute); !exists(u.home) && time.Now().Before(end); {
+				time.Sleep(time.Millisecond)
+			}
+			ok(t, "killing the restore", first.Process.Kill())
+			_ = first.Wait() // it reports the signal
+			deferred := deliver() != nil
+			if harness.Run(t, append(restore, u.home)...); deferred {
+				ok(t, "the repeated delivery", deliver())
+			}
+			u.wantTen(t, "Work", "an interrupted restore", "Tax")
+			if n := selectBox(t, u.login(t, u.name, nil), "INBOX"); n != 2 || !exists(u.home+"/note1") {
+				t.Errorf("the inbox has %d of 2 messages, or another file is missing", n)
+			}
+		})
+	}
+}
+
+func TestRestoreChecksAccess(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "")
+	c, conf := u.login(t, u.name, nil), "--dovecot-conf="+u.conf
+	fillFolder(t, c, "Work")
+	s.backUp(t)
+	expungeAll(t, c, "Work", 10)
+	ok(t, "LOGOUT", c.Logout().Wait())
+	s.refuseBoth(t, "doveconf cannot read", "--dry-run", conf+".typo", u.home)
+	ok(t, "chown", os.Chown(u.home+"/Maildir/.Work", 0, 0))
+	s.refuseBoth(t, "correct the owner", "--dry-run", conf, u.home)
+	ok(t, "chown", os.Chown(u.home+"/Maildir/.Work", vmailID, vmailID))
+	harness.Run(t, "trash", "restore", conf, u.home)
+
+	must(t, 0, "chown", "-R", "6000", u.home)
+	s.backUp(t)
+	ok(t, "removing the account", os.RemoveAll(u.home))
+	s.refuseBoth(t, "create its directory with the new owner", conf, u.home)
+	mkdir(t, u.home, vmailID, 0o700)
+	harness.Run(t, "trash", "restore", conf, u.home)
+	u.wantTen(t, "Work", "a change of the user ID", "Tax")
+}
+
+func TestRestoreFindsRenamedDboxFolder(t *testing.T) {
+	s := newBackedUpSite(t)
+	u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Work")
+	s.backUp(t)
+	expungeAll(t, c, "Work", 10)
+	ok(t, "RENAME", c.Rename("Work", "Done", nil).Wait())
+	s.restore(t, "restored 10 messages", "--dovecot-conf", u.conf, u.home+"/mdbox/mailboxes/Done")
+	u.wantTen(t, "Done", "a rename", "Tax")
+}
+
+func TestHandOverFollowsTheLayout(t *testing.T) {
+	s := newBackedUpSite(t)
+	u, alice := newLayoutUser(t, s.site, "mail_location = maildir:~/Maildir:LAYOUT=fs"), s.writeInbox(t, "alice", 1)
+	selectBox(t, u.login(t, u.name, nil), "INBOX")
+	must(t, 0, "sh", "-ec", `cd "$0"/Maildir; mkdir .Work.Old; cp -r cur .Work.Old`, alice)
+	s.backUp(t)
+	s.restore(t, "restored 2 messages", "--dovecot-conf", u.conf, "--account", "example.org/alice", "--to", "Alice", "--keep-folders", u.home)
+	if n := selectBox(t, u.login(t, u.name, nil), "Alice/Work/Old"); n != 1 {
+		t.Errorf("the subfolder has %d messages, want 1", n)
+	}
+}
