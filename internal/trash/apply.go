@@ -22,7 +22,7 @@ func (p *plan) apply(ctx context.Context) error {
 	for _, d := range dirs {
 		d.missing = true
 	}
-	if !p.DryRun {
+	if p.reportRights(); !p.DryRun {
 		if err := p.subscribe(ctx, dirs); err != nil {
 			p.fail(p.target, err) // the mail does not depend on it
 		}
@@ -171,8 +171,9 @@ func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 		}
 		p.copyBatch(ctx, batch)
 	}
-	if err := context.Cause(ctx); err != nil {
-		return err
+	stopped := context.Cause(ctx)
+	if stopped != nil { // report the finished files
+		batch = slices.DeleteFunc(slices.Clone(batch), func(j *job) bool { return j.err != nil || p.DryRun })
 	}
 	written := map[string]bool{}
 	for _, j := range batch {
@@ -197,9 +198,9 @@ func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 	}
 	p.Progress(int64(len(p.result.Restored)+len(p.result.Existing)+len(p.result.Failed)), p.total)
 	if p.DryRun {
-		return nil
+		return stopped
 	}
-	var failed error
+	failed := stopped
 	for dir := range written {
 		failed = errors.Join(failed, p.inDir(dir, (*os.File).Sync))
 	}

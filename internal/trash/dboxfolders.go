@@ -27,7 +27,10 @@ func (m *Merge) DboxFolder(path string) (_ DboxFolder, found bool) {
 
 // CheckRights checks a live folder that has replaced this one.
 func (f DboxFolder) CheckRights(ctx context.Context, empty bool) error {
-	_, err := f.plan.compareRights(ctx, f.dir, empty || f.plan.tree.top.replaced)
+	missing, err := f.plan.compareRights(ctx, f.dir, empty || f.plan.tree.top.replaced)
+	if missing {
+		f.plan.note(noteRights(f.dir))
+	}
 	return err
 }
 

@@ -82,6 +82,20 @@ func (m *Mount) compareRights(ctx context.Context, d *directory, unused bool) (m
 	return missing, nil
 }
 
+// reportRights names the existing folders whose rights change.
+func (p *plan) reportRights() {
+	for _, d := range p.rights {
+		p.note(noteRights(d))
+		p.result.Other = slices.DeleteFunc(p.result.Other, func(it Item) bool {
+			return slices.ContainsFunc(d.rights, func(f *file) bool { return f.path() == it.Path })
+		})
+	}
+}
+
+func noteRights(d *directory) string {
+	return fmt.Sprintf("%q was created again without an ACL, and gets its earlier one", d.path)
+}
+
 // copyRights must precede a folder's mail.
 func (m *Mount) copyRights(ctx context.Context, d *directory) error {
 	for _, f := range d.rights {

@@ -75,6 +75,7 @@ func TestRestoreKeepsRights(t *testing.T) {
 			}
 			ok(t, "DELETE", c.Delete("Staff").Wait())
 			ok(t, "CREATE", c.Create("Staff", nil).Wait())
+			s.restore(t, "gets its earlier one", "--dry-run", conf, path)
 			u.doveadm(t, "acl", "set", "-u", u.name, "Staff", "user=guest", "lookup", "read")
 			s.refuseBoth(t, "created again with other rights", conf, path)
 		})
