@@ -236,9 +236,9 @@ soak: runner kubernetes-deps fuzz sim stalls
 	$(RUNNER) -timeout 0 -v -run '^(TestFaults|TestHistories)$$' ./test/cluster -- -faults $(FAULTS) -histories $(HISTORIES)
 	$(RUNNER) -timeout 0 -v -run '^(TestTwoHosts|TestTwoHostsThroughFaults)$$' ./test/e2e -- -messages $(LETTERS)
 
-# Generates docs/reference/commands.md from the command line's help.
+# Generates docs/reference/commands.md from the command line's help, and health.md from the table of health codes.
 docs:
-	go test -count=1 -run '^TestCommandReference$$' ./cmd/pillarbox -update
+	go test -count=1 -run '^Test(Command|Health)Reference$$' ./cmd/pillarbox ./internal/health -update
 
 # Runs the console blocks of the manual on test hosts, and rewrites the output that has changed.
 .PHONY: walkthroughs

@@ -1,9 +1,9 @@
-// Package docs holds the pages of the manual that the program itself quotes.
+// Package docs embeds pages of the manual for other programs.
 package docs
 
 import _ "embed" // for the pages
 
-// Health declares each health code with its remedy.
+// Health is the page of health codes, which `make docs` generates from internal/health.
 //
 //go:embed reference/health.md
 var Health string

@@ -27,33 +27,6 @@ const ClusterUnknown objstore.HealthCode = "CLUSTER_UNKNOWN"
 // PoolUnknown is the code of a report on a cluster that lacks the state of its external pools.
 const PoolUnknown objstore.HealthCode = "POOL_UNKNOWN"
 
-type rule struct{ severity, summary string }
-
-var rules = map[objstore.HealthCode]rule{
-	objstore.CacheDisabled:     {mon.HealthWarn, "the mount runs without its disk cache"},
-	objstore.CertEnding:        {mon.HealthWarn, "the mount's certificate is expiring and cannot be renewed"},
-	IDsLow:                     {mon.HealthWarn, "over half of a range of IDs is used"},
-	ClusterUnknown:             {mon.HealthWarn, "only this mount was checked; add --conf DIR with an admin's credentials to check the cluster"},
-	PoolUnknown:                {mon.HealthWarn, "the external pools were not checked"},
-	objstore.ImageFailed:       {mon.HealthErr, "block devices of images fail every request"},
-	objstore.KeyMissing:        {mon.HealthErr, "encrypted mail can be neither read nor delivered"},
-	objstore.PGAvailability:    {mon.HealthErr, "this host cannot reach all of the store"},
-	objstore.PoolAway:          {mon.HealthErr, "an external pool is unreachable"},
-	objstore.PoolBacklog:       {mon.HealthWarn, "the log shipping backlog is half full"},
-	objstore.PoolBacklogFull:   {mon.HealthErr, "the log shipping backlog is full"},
-	objstore.PoolBehind:        {mon.HealthWarn, "log shipping is behind"},
-	objstore.PoolDamaged:       {mon.HealthErr, "bodies in an external pool are damaged or missing"},
-	objstore.PoolFull:          {mon.HealthErr, "the store rejects new data"},
-	objstore.PoolNoCredentials: {mon.HealthErr, "an external pool cannot be opened"},
-	objstore.PoolNotCovered:    {mon.HealthWarn, "log shipping does not cover every file"},
-	objstore.PoolNotShipped:    {mon.HealthWarn, "log shipping is suspended"},
-	objstore.PoolRefused:       {mon.HealthWarn, "the provider rejects some bodies"},
-	objstore.PoolSlow:          {mon.HealthWarn, "the provider throttles requests"},
-	objstore.PoolVersioned:     {mon.HealthWarn, "the provider keeps deleted objects"},
-	objstore.ServiceDown:       {mon.HealthWarn, "the mount runs without its S3 gateway, metrics or profiles"},
-	objstore.SiteReadOnly:      {mon.HealthWarn, "the cluster accepts no mail"},
-}
-
 // Raise adds a check to st for each error that is not nil. An error without a
 // health code means that the state of the store is unknown.
 func Raise(st *mon.Status, errs ...error) {
@@ -63,8 +36,8 @@ func Raise(st *mon.Status, errs ...error) {
 		}
 		p := &objstore.Problem{Code: objstore.PGAvailability, Err: err}
 		errors.As(err, &p)
-		r := rules[p.Code]
-		st.Add(mon.HealthCheck{Code: string(p.Code), Severity: r.severity, Summary: r.summary, Detail: []string{terminal.Escape(p.Err.Error())}})
+		e := lookup(p.Code)
+		st.Add(mon.HealthCheck{Code: string(p.Code), Severity: e.severity, Summary: e.summary, Detail: []string{terminal.Escape(p.Err.Error())}})
 	}
 }
 

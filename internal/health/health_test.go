@@ -3,32 +3,12 @@ package health
 import (
 	"errors"
 	"fmt"
-	"os"
-	"regexp"
 	"slices"
 	"testing"
 
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
-
-func read(t *testing.T, name string) string {
-	t.Helper()
-	b, err := os.ReadFile("../../" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}
-
-func TestEveryCodeHasRule(t *testing.T) {
-	code := regexp.MustCompile(`"([A-Z]+_[A-Z_]+)"`)
-	for _, m := range code.FindAllStringSubmatch(read(t, "objstore/problem.go"), -1) {
-		if _, ok := rules[objstore.HealthCode(m[1])]; !ok {
-			t.Errorf("%s has no severity", m[1])
-		}
-	}
-}
 
 func TestRaise(t *testing.T) {
 	st := &mon.Status{Health: mon.HealthOK}

@@ -4,20 +4,19 @@ import (
 	"regexp"
 	"strings"
 
-	"pillarbox/docs"
+	"pillarbox/objstore"
 )
 
 // markup matches a link, whose text is its first group, or the mark of bold text.
 var markup = regexp.MustCompile(`\[([^]]*)\]\([^)]*\)|\*\*`)
 
-// Remedy returns a code's entry in docs/reference/health.md as one line, or "" for a code of a newer
-// release. Backquotes enclose commands. An entry's last paragraph may replace it on a single node.
+// Remedy returns the advice for a code as one line, or "" for a code of a newer release.
+// Backquotes enclose commands.
 func Remedy(code string, singleNode bool) string {
-	_, text, _ := strings.Cut(docs.Health, "\n### "+code+"\n\n")
-	text, _, _ = strings.Cut(text, "\n#")
-	text, alone, differs := strings.Cut(strings.TrimPrefix(text, "Error. "), "\n**Single node:** ")
-	if singleNode && differs {
-		text = alone
+	e := lookup(objstore.HealthCode(code))
+	text := e.advice
+	if singleNode && e.singleNode != "" {
+		text = e.singleNode
 	}
 	return strings.Join(strings.Fields(markup.ReplaceAllString(text, "$1")), " ")
 }
