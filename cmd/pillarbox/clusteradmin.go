@@ -59,7 +59,7 @@ func clusterCommands() []*cli.Command {
 		balancerCommand(),
 		tokenCommand(), authCommand(), clientCommand(), auditCommand(),
 		onStore(&cli.Command{
-			Name: "health", Usage: "show the health of a cluster or single-node store; exit with 1 unless it is HEALTH_OK", ArgsUsage: "[detail]",
+			Name: "health", Usage: "show the health of the store; exit with 1 unless it is HEALTH_OK", ArgsUsage: "[detail]",
 			Description: "Prints HEALTH_OK, HEALTH_WARN or HEALTH_ERR, and a code for each problem. With 'detail', it also names " +
 				"the affected daemons or files, and prints the remedy for each code.",
 			Flags: reportFlags(), Action: runHealth,

@@ -38,7 +38,7 @@ type candidate struct{ word, description string }
 func candidates(app *cli.App, words []string, wantFlags bool) (list []candidate) {
 	cmd := &cli.Command{Subcommands: app.Commands, Flags: app.Flags}
 	if len(words) > 0 && words[0] == "help" {
-		words = words[1:]
+		cmd, words = helpSubjects(app), words[1:]
 	}
 	for len(words) > 0 && cmd.Command(words[0]) != nil {
 		cmd, words = cmd.Command(words[0]), words[1:]

@@ -10,6 +10,8 @@ func TestCompletion(t *testing.T) {
 		"sta":                     "status stats",
 		"write-":                  "",
 		"s3 user s":               "suspend",
+		"help clu":                "cluster",
+		"help --a":                "--all",
 		"help pool mig":           "migrate",
 		"osd --to":                "--token --token-file",
 		"up /mail --dirsync --se": "--settings",

@@ -18,7 +18,7 @@ import (
 
 func doctorCommand() *cli.Command {
 	return &cli.Command{
-		Name: "doctor", Usage: "check this host and its mail servers, and print how to fix each problem", ArgsUsage: " ",
+		Name: "doctor", Usage: "check this host and its mail servers, and show how to fix problems", ArgsUsage: " ",
 		Description: "Run it as root on every host. Without --fix, it changes nothing. The exit code is 1 if a check finds a problem or cannot run. The checks are " +
 			strings.Join(doctor.Names(), ", ") + ".",
 		Flags: []cli.Flag{

@@ -220,6 +220,6 @@ var examples = map[string][]string{
 		"pillarbox bench --vs /var/tmp /mail",
 		"pillarbox bench --rows deliver-link --workers 8 --seconds 30 /mail",
 	},
-	"pillarbox help":    {"pillarbox help osd crush move"},
+	"pillarbox help":    {"pillarbox help osd crush move", "pillarbox help cluster", "pillarbox help --all"},
 	"pillarbox version": {"pillarbox version"},
 }

@@ -24,7 +24,7 @@ const (
 	exitUnsafe     = 11 // osd ok-to-stop: mail may become unavailable
 )
 
-// exitMeaning is the table that --help shows; docs tell the same.
+// exitMeaning is the table that `help --all` shows; docs tell the same.
 func exitMeaning() []string {
 	return []string{
 		exitOK:         "success",
@@ -34,7 +34,7 @@ func exitMeaning() []string {
 		exitInUse:      "mount point in use; umount: not a Pillarbox mount",
 		exitLocked:     "data directory, image or loop device in use",
 		exitNewer:      "data directory written by a newer Pillarbox",
-		exitForeign:    "data directory is not a Pillarbox store, or belongs to another store",
+		exitForeign:    "data directory is not a Pillarbox store, belongs to another store, or is superseded",
 		exitMount:      "mount failed: no /dev/fuse, or not root",
 		exitDamaged:    "store damaged",
 		exitNotRunning: "no Pillarbox process is running on the data directory",

@@ -14,45 +14,90 @@ const helpWidth = 80
 
 // category is a group of top-level commands in the help and the command reference.
 type category struct {
+	topic    string // its name in `pillarbox help TOPIC`
 	title    string
 	commands []string
 }
 
-// categories lists every visible top-level command in display order.
+// categories lists every visible top-level command in display order. The short help shows
+// the first category, and names the others.
 func categories() []category {
 	return []category{
-		{"Common commands", []string{"setup", "doctor", "status", "health", "top", "migrate", "backup", "restore", "trash", "quota"}},
-		{"Mounts and mail", []string{"mount", "umount", "up", "reload", "import", "hashed-homes", "hold", "tier", "compression", "s3", "image"}},
-		{"Monitoring", []string{"dashboard", "df", "usage", "stats", "where", "pg"}},
-		{"Cluster administration", []string{"host", "retire", "init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
-		{"Access control", []string{"token", "join", "auth", "client", "audit"}},
-		{"Integrity and disaster recovery", []string{"scrub", "fsck", "verify", "ship", "rescue", "skip-uids"}},
-		{"A second site", []string{"replicate", "demote", "promote", "rejoin", "detach"}},
-		{"Encryption", []string{"key", "destroy-keys"}},
-		{"Cache and performance", []string{"cache", "warmup", "profile", "bench"}},
-		{"General", []string{"settings", "help", "version"}},
+		{"common", "Common commands", []string{"setup", "doctor", "status", "health", "top", "migrate", "backup", "restore", "trash", "quota"}},
+		{"mail", "Mounts and mail", []string{"mount", "umount", "up", "reload", "import", "hashed-homes", "hold", "tier", "compression", "s3", "image"}},
+		{"monitoring", "Monitoring", []string{"dashboard", "df", "usage", "stats", "where", "pg"}},
+		{"cluster", "Cluster administration", []string{"host", "retire", "init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
+		{"access", "Access control", []string{"token", "join", "auth", "client", "audit"}},
+		{"recovery", "Integrity and disaster recovery", []string{"scrub", "fsck", "verify", "ship", "rescue", "skip-uids"}},
+		{"standby", "A second site", []string{"replicate", "demote", "promote", "rejoin", "detach"}},
+		{"encryption", "Encryption", []string{"key", "destroy-keys"}},
+		{"performance", "Cache and performance", []string{"cache", "warmup", "profile", "bench"}},
+		{"general", "General", []string{"settings", "help", "version"}},
 	}
 }
 
 func helpCommand() *cli.Command {
 	return &cli.Command{
-		Name: "help", Usage: "list the commands, or show help for one command", ArgsUsage: "[COMMAND...]",
+		Name: "help", Usage: "show help for a command, or list the commands of a topic", ArgsUsage: "[COMMAND...] | TOPIC",
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "all", Usage: "list every command, and the exit codes"}},
 		Action: func(c *cli.Context) error {
-			if !c.Args().Present() {
-				return cli.ShowAppHelp(c)
+			text, err := helpText(c.App, c.Args().Slice(), c.Bool("all"))
+			if err != nil {
+				return err
 			}
-			cmd := &cli.Command{HelpName: c.App.HelpName, Subcommands: c.App.VisibleCommands()}
-			for _, name := range c.Args().Slice() {
-				sub := cmd.Command(name)
-				if sub == nil {
-					return unknownCommand(cmd, name)
-				}
-				cmd = sub
-			}
-			_, err := fmt.Fprint(c.App.Writer, commandHelp(cmd))
+			_, err = io.WriteString(c.App.Writer, text)
 			return err
 		},
 	}
+}
+
+func helpText(app *cli.App, words []string, all bool) (string, error) {
+	switch {
+	case all && len(words) > 0:
+		return "", usageError("--all cannot be combined with a command or a topic")
+	case all:
+		return fullHelp(app), nil
+	case len(words) == 0:
+		return shortHelp(app), nil
+	}
+	for _, group := range categories() {
+		if len(words) == 1 && words[0] == group.topic {
+			return group.help(app), nil
+		}
+	}
+	cmd := helpSubjects(app)
+	for _, name := range words {
+		sub := cmd.Command(name)
+		if sub == nil {
+			return "", unknownCommand(cmd, name)
+		}
+		cmd = sub
+	}
+	return commandHelp(cmd), nil
+}
+
+// helpSubjects returns the commands and the topics as one tree, for suggestions and completion.
+func helpSubjects(app *cli.App) *cli.Command {
+	root := &cli.Command{HelpName: app.HelpName, Flags: app.Command("help").Flags, Subcommands: app.VisibleCommands()}
+	for _, group := range categories() {
+		root.Subcommands = append(root.Subcommands, &cli.Command{Name: group.topic, HelpName: app.HelpName, Usage: group.title, Subcommands: group.members(app)})
+	}
+	return root
+}
+
+func (c category) members(app *cli.App) (list []*cli.Command) {
+	for _, name := range c.commands {
+		list = append(list, app.Command(name))
+	}
+	return list
+}
+
+func (c category) help(app *cli.App) string {
+	text, members := strings.ToUpper(c.title)+":\n", c.members(app)
+	for _, cmd := range members {
+		text += commandSummary(cmd, nameWidth(members))
+	}
+	return text
 }
 
 func init() { cli.HelpPrinter = printHelp }
@@ -62,21 +107,32 @@ func init() { cli.HelpPrinter = printHelp }
 func printHelp(w io.Writer, _ string, subject any) {
 	switch subject := subject.(type) {
 	case *cli.App:
-		_, _ = io.WriteString(w, appHelp(subject))
+		_, _ = io.WriteString(w, shortHelp(subject))
 	case *cli.Command:
 		_, _ = io.WriteString(w, commandHelp(subject))
 	}
 }
 
-func appHelp(app *cli.App) string {
-	text := wrapText("", app.Name+" - "+app.Usage) +
-		"\nUSAGE:\n   pillarbox COMMAND [OPTIONS] [ARGUMENTS]\n   pillarbox help [COMMAND...]\n   pillarbox --version\n"
-	width := nameWidth(app.VisibleCommands())
+func helpHeader(app *cli.App) string {
+	return wrapText("", app.Name+" - "+app.Usage) + "\nUSAGE:\n   pillarbox COMMAND [OPTIONS] [ARGUMENTS]\n"
+}
+
+// shortHelp fits a terminal of 24 lines, together with the next prompt.
+func shortHelp(app *cli.App) string {
+	groups := categories()
+	var topics []string
+	for _, group := range groups[1:] {
+		topics = append(topics, group.topic)
+	}
+	return helpHeader(app) + "\n" + groups[0].help(app) +
+		"\nTOPICS:\n" + wrapText("   ", strings.Join(topics, ", ")) +
+		"\n'pillarbox help COMMAND' explains a command. 'pillarbox help TOPIC' lists more\ncommands, and 'pillarbox help --all' lists all commands and the exit codes.\n"
+}
+
+func fullHelp(app *cli.App) string {
+	text := helpHeader(app) + "   pillarbox help [COMMAND... | TOPIC | --all]\n   pillarbox --version\n"
 	for _, group := range categories() {
-		text += "\n" + strings.ToUpper(group.title) + ":\n"
-		for _, name := range group.commands {
-			text += commandSummary(app.Command(name), width)
-		}
+		text += "\n" + group.help(app)
 	}
 	return text + exampleHelp(app.Name) + exitHelp()
 }

@@ -69,7 +69,7 @@ func TestExamplesParse(t *testing.T) {
 }
 
 func TestHelpAndVersionForms(t *testing.T) {
-	forms := map[string]string{"--help": "help", "--version": "version", "umount /mail --help": "help umount"}
+	forms := map[string]string{"": "help", "--help": "help", "--version": "version", "umount /mail --help": "help umount"}
 	for _, cmd := range allCommands(newApp(io.Discard, io.Discard).VisibleCommands()) {
 		if name := strings.TrimPrefix(cmd.HelpName, "pillarbox "); name != "help" {
 			forms[name+" --help"] = "help " + name
@@ -83,12 +83,41 @@ func TestHelpAndVersionForms(t *testing.T) {
 	outputOf(t, exitUsage, "--version help")
 }
 
+func TestHelpFitsOneScreen(t *testing.T) {
+	help := outputOf(t, exitOK, "help")
+	lines := strings.Split(help, "\n") // the last one is the prompt's
+	if len(lines) > 24 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > helpWidth }) {
+		t.Errorf("the help exceeds 24 lines of %d columns:\n%s", helpWidth, help)
+	}
+}
+
+func TestHelpLeadsToEveryCommand(t *testing.T) {
+	app := newApp(io.Discard, io.Discard)
+	short, all := outputOf(t, exitOK, "help"), outputOf(t, exitOK, "help --all")
+	for _, group := range categories() {
+		if app.Command(group.topic) != nil {
+			t.Errorf("the topic %s hides a command", group.topic)
+		}
+		topic := outputOf(t, exitOK, "help "+group.topic)
+		if _, topics, _ := strings.Cut(short, "TOPICS:"); !strings.Contains(topics, group.topic) && !strings.Contains(short, topic) {
+			t.Errorf("the help omits the topic %s", group.topic)
+		}
+		for _, name := range group.commands {
+			if row := "\n   " + name + " "; !strings.Contains(topic, row) || !strings.Contains(all, row) {
+				t.Errorf("'help %s' or 'help --all' omits %s", group.topic, name)
+			}
+		}
+	}
+	outputOf(t, exitUsage, "help --all osd")
+}
+
 func TestSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
 		"stauts":          `(did you mean "status"?); see 'pillarbox --help'`,
 		"unmount":         `did you mean "umount"?`,
 		"osd tere":        `(did you mean "tree"?); see 'pillarbox osd --help'`,
 		"help pool craet": `unknown command "craet"; see 'pillarbox pool --help'`,
+		"help clustr":     `did you mean "cluster"?`,
 		"help pool mig":   `did you mean "migrate"?`,
 		"up --dtaa x":     "unknown flag --dtaa (did you mean --data?)",
 		"--verison":       "did you mean --version?",

@@ -308,7 +308,7 @@ func TestCommands(t *testing.T) {
 	if out, _ := expect(t, exitOK, "version"); !strings.HasPrefix(out, "pillarbox ") {
 		t.Errorf("version: %q", out)
 	}
-	out, _ := expect(t, exitOK)
+	out, _ := expect(t, exitOK, "help", "--all")
 	for code, meaning := range exitMeaning() {
 		if meaning == "" || !strings.Contains(out, fmt.Sprintf("%2d  %s", code, meaning)) {
 			t.Errorf("help does not explain exit code %d", code)

@@ -22,7 +22,7 @@ import (
 
 func migrationCommand() *cli.Command {
 	return &cli.Command{
-		Name: "migrate", Usage: "move Maildir or dbox accounts into the store, or back, while mail servers run", ArgsUsage: "SRC DST",
+		Name: "migrate", Usage: "move Maildir or dbox accounts in or out while mail servers run", ArgsUsage: "SRC DST",
 		Description: "SRC is the old mail directory and DST the mount, also with --back. Each account is copied, verified, and replaced by a " +
 			"symbolic link to the copy. Its IMAP and POP3 sessions on this host are ended, and its deliveries are deferred for a moment. " +
 			"The old directory stays, as .pillarbox-old.NAME.TIME. After an interruption, repeat the command.\n\n" +

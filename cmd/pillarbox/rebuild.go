@@ -21,7 +21,7 @@ import (
 
 func rebuildCommand() *cli.Command {
 	return &cli.Command{
-		Name: "restore", Aliases: []string{"rebuild"}, Usage: "restore missing mail, a single-node store or a cluster from a backup or shipped data", ArgsUsage: "[PATH]",
+		Name: "restore", Aliases: []string{"rebuild"}, Usage: "restore missing mail or a whole store from a backup or shipped data", ArgsUsage: "[PATH]",
 		Description: "PATH is a folder, an account or a domain on a mount, and need not exist any more. The command adds the messages that " +
 			"are missing there, while the mail server runs. It replaces nothing, so you can repeat it. With PATH, --from and " +
 			"--key-file default to this host's backup settings.\n\n" +
