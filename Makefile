@@ -1,9 +1,10 @@
 # The entry points to building, running and testing Pillarbox; CI uses no others.
 
-# Where `make run` mounts the mail and keeps the store. The store is the service's, unless
-# /var/lib/pillarbox itself holds one.
+# Where `make run` mounts the mail and keeps the store. It uses the host's single-node store if
+# there is one. Otherwise it creates one outside /var/lib/pillarbox, which `pillarbox setup` ignores.
 MNT  ?= /mail
-DATA ?= /var/lib/pillarbox$(if $(wildcard /var/lib/pillarbox/store.json),,/store)
+TOUR_DATA = /var/lib/pillarbox-tour
+DATA ?= $(firstword $(patsubst %/store.json,%,$(wildcard /var/lib/pillarbox/store.json /var/lib/pillarbox/store/store.json)) $(TOUR_DATA))
 
 # Where `make run-cluster` keeps its data and mounts, and the first of its five ports.
 CLUSTER ?= /var/lib/pillarbox-trial

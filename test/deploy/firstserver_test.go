@@ -74,10 +74,21 @@ func bootNewMachine(t *testing.T, name string) *host {
 func TestWalkthroughFirstServer(t *testing.T) {
 	harness.Long(t)
 	s1, s2 := bootNewMachine(t, "s1"), bootNewMachine(t, "s2")
+	s1.runTrialStore()
 	followFirstServer(s1)
 	followNightlyBackups(s1)
 	followDeletedMail(s1)
 	followLostSite(s1, s2)
+}
+
+// runTrialStore leaves the host as `make run` and the README's tour do.
+func (h *host) runTrialStore() {
+	h.upload("../../Makefile", "/root/Makefile")
+	h.run(`mkdir -p /mail
+		pillarbox up --data "$(sed -n 's/^TOUR_DATA = //p' /root/Makefile)" /mail &
+		timeout 120 sh -c 'until mountpoint -q /mail; do sleep 0.2; done'
+		mkdir -p /mail/example.org/alice
+		kill $!; wait $!`)
 }
 
 func followFirstServer(h *host) {
