@@ -67,7 +67,7 @@ func (f *file) flushOrGiveUp(ctx context.Context, p objstore.Promise) error {
 	if err == nil || errors.Is(err, objstore.Fenced) { // then it is given up already
 		return err
 	}
-	f.fs.log.Error("data lost: writes could not be committed before a lock was released", "inode", f.ino.String(), "err", err)
+	f.fs.log.Error("unsynced data lost: writes could not be committed before a lock was released", "inode", f.ino.String(), "err", err)
 	f.drop()
 	f.mu.Lock()
 	f.losses++

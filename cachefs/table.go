@@ -94,7 +94,7 @@ func (fs *FS) release(f *file) {
 			if errors.Is(err, objstore.NoSpace) {
 				err = errors.Join(err, f.commitUploaded(fs.base))
 			}
-			fs.log.Error("data lost: it could not be committed when the file was released", "inode", f.ino.String(), "err", err)
+			fs.log.Error("unsynced data lost: it could not be committed when the file was released", "inode", f.ino.String(), "err", err)
 			f.drop()
 		}
 	}

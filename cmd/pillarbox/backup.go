@@ -15,7 +15,6 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/adminapi"
-	"pillarbox/internal/core/grace"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/offsite/mirror"
@@ -157,7 +156,7 @@ func runBackup(c *cli.Context) error {
 		err = errors.Join(err, warn(c.App.ErrWriter, "the store runs an older release, which ignores --verify-budget; run 'pillarbox reload'"))
 	}
 	if r.Pending != nil {
-		err = errors.Join(err, warn(c.App.ErrWriter, "pending: "+grace.Describe(*r.Pending)+"; set it back to cancel, or add --yes to 'pillarbox backup' to apply it now"))
+		err = errors.Join(err, reportPendingRetention(c, *r.Pending, opt.Adopt))
 	}
 	return errors.Join(err, showText(c, r, text))
 }

@@ -2,11 +2,14 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/grace"
+	"pillarbox/internal/core/units"
 	"pillarbox/objstore"
 )
 
@@ -19,6 +22,17 @@ func warnPending(c *cli.Context, list ...objstore.Shortening) (err error) {
 		err = errors.Join(err, warn(c.App.ErrWriter, "pending: "+grace.Describe(s)+"; "+grace.Advice))
 	}
 	return err
+}
+
+// reportPendingRetention warns that the retention of backups will shrink. A store that adopts a
+// location has no retention for it yet, so it only states when the backups start to expire.
+func reportPendingRetention(c *cli.Context, s objstore.Shortening, adopted bool) error {
+	if adopted && s.From == 0 {
+		_, err := fmt.Fprintf(c.App.ErrWriter, "all backups are kept for at least %dh; after that, those older than the retention of %s expire\n",
+			s.LeftSeconds/3600, units.Retention(time.Duration(s.To)*time.Second))
+		return err
+	}
+	return warn(c.App.ErrWriter, "pending: "+grace.Describe(s)+"; set it back to cancel, or add --yes to 'pillarbox backup' to apply it now")
 }
 
 // namingPending runs a change of a trash rule or a hold, and then warns if it does not apply yet.

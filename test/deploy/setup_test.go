@@ -138,7 +138,7 @@ func TestWalkthroughCluster(t *testing.T) {
 	s2.expectCluster(2, 2)
 	s2.startMailServers()
 	mail.check(s2)
-	w.finish("Warnings", "After a trial", "One of two disks has died", "Retire a mail host", "Reinstall a mail host")
+	w.finish("Warnings", "Set the store aside instead", "One of two disks has died", "Retire a mail host", "Reinstall a mail host")
 }
 
 func TestSetupTwoServers(t *testing.T) {

@@ -25,9 +25,9 @@ func TestWalkthroughMistakes(t *testing.T) {
 	h.run("mkdir /mail; pillarbox mount --data /var/lib/pillarbox/store --s3 off /mail; mkdir -p /mail/example.org/alice; pillarbox umount /mail")
 	before := h.run(trial)
 	h.refuses(setup+" --force", "was not given")
-	w.section("After a trial")[0].fails = true
-	w.follow("After a trial")
-	g.run("After a trial")
+	w.section("Set the store aside instead")[0].fails = true
+	w.follow("Set the store aside instead")
+	g.run("Set the store aside instead")
 
 	h.run("umount /srv/disk0; echo disk /srv/disk0 tmpfs nofail >/etc/fstab")
 	h.refuses(setup, "not mounted")

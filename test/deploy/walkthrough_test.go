@@ -153,6 +153,7 @@ func (w *walkthrough) run(s *step) {
 		got = slowStep.ReplaceAllString(got, "$1")
 		got = commitSuffix.ReplaceAllString(got, "")
 	}
+	got = abridge(got, s.output)
 	switch s.done, s.changed = true, stable(got) != stable(s.output); {
 	case *updateWalkthroughs:
 		s.output = got

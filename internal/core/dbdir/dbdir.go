@@ -36,7 +36,7 @@ const (
 )
 
 // ErrMissing has no fault.Class, so that systemd restarts the daemon until the device is mounted.
-var ErrMissing = errors.New(`mount its device or, if that is lost, see "A lost database device" in the repair guide`)
+var ErrMissing = errors.New(`mount its device or, if that is lost, see "A lost database device" in docs/guides/recovery.md`)
 
 // link ties the two directories together. The zero value means that there is no link.
 type link struct {

@@ -32,7 +32,7 @@ func (e *RollbackError) Error() string {
 	if e.Older == Diverged {
 		remedy = "use the current copy of both"
 	}
-	return fmt.Sprintf(`%s and its db-dir %s are from different times: %s; %s or, if that is lost, see "One device went back in time" in the repair guide`,
+	return fmt.Sprintf(`%s and its db-dir %s are from different times: %s; %s or, if that is lost, see "One device went back in time" in docs/guides/recovery.md`,
 		e.OSDDir, e.DBDir, e.Older, remedy)
 }
 
