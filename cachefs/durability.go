@@ -130,7 +130,7 @@ func (n *named) get(ino objstore.Ino) (again, known bool) {
 
 // changesFlags reports whether a rename leaves a Maildir message in its folder.
 func changesFlags(ctx context.Context, fs *FS, c objstore.Rename) (bool, error) {
-	if !strings.HasPrefix(c.NewName, maildir.UniqueName(c.OldName)+":2,") {
+	if !strings.HasPrefix(c.NewName, maildir.UniqueName(c.OldName)+maildir.FlagsMark) {
 		return false, nil
 	}
 	if c.OldParent == c.NewParent {
@@ -151,7 +151,7 @@ func completesCopy(ctx context.Context, fs *FS, c objstore.Rename) (bool, error)
 
 // isTemporary reports whether Maildir or dbox uses a name for an unfinished message.
 func isTemporary(ctx context.Context, fs *FS, dir objstore.Ino, name string) (bool, error) {
-	if strings.HasPrefix(name, ".temp.") {
+	if strings.HasPrefix(name, maildir.TempPrefix) {
 		return true, nil
 	}
 	tmp, err := sibling(ctx, fs, dir, "tmp")

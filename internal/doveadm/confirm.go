@@ -125,7 +125,7 @@ func (u *User) readFiles(ctx context.Context, name, dir string, files []string) 
 	for _, path := range files {
 		wanted[maildir.UniqueName(filepath.Base(path))] = path
 	}
-	fields, parts := "mailbox mailbox-guid uid storageid", []string{"new", "cur"}
+	fields, parts := "mailbox mailbox-guid uid storageid", maildir.MessageParts
 	if isDbox(dir) {
 		fields, parts = "mailbox mailbox-guid uid", []string{"."}
 	}
@@ -136,7 +136,7 @@ func (u *User) readFiles(ctx context.Context, name, dir string, files []string) 
 	var shown []Row
 	for _, r := range rows {
 		if isDbox(dir) {
-			r.File = "u." + r.UID.String()
+			r.File = maildir.SdboxPrefix + r.UID.String()
 		}
 		if r.Folder == name && wanted[r.File] != "" { // the name may be a pattern
 			shown = append(shown, r)

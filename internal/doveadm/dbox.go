@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"pillarbox/internal/mailmerge"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
 )
 
@@ -24,7 +24,7 @@ func (d Runner) Namespace(ctx context.Context) (Namespace, error) {
 	for _, separator := range strings.Split(separators, "") {
 		// Dovecot turns only its separator into a slash, but also leaves a slash as it is.
 		name := "a" + separator + "b.c^d|e:f"
-		want := filepath.Join(d.top(), "mailboxes", strings.ReplaceAll(name, separator, "/"), mailmerge.DboxMails)
+		want := filepath.Join(d.top(), maildir.DboxFolders, strings.ReplaceAll(name, separator, "/"), maildir.DboxMails)
 		for _, prefix := range []string{"", "INBOX" + separator} {
 			if dir, err := d.path(ctx, "mailbox", prefix+name); err == nil && dir == want { // a wrong guess may be an invalid name
 				return Namespace{strings.TrimSuffix(prefix, separator), separator}, nil

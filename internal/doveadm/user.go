@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/mountpoint"
 )
 
@@ -30,11 +29,11 @@ func exists(path string) bool {
 	return err == nil
 }
 
-func isDbox(dir string) bool { return filepath.Base(dir) == mailmerge.DboxMails }
+func isDbox(dir string) bool { return filepath.Base(dir) == maildir.DboxMails }
 
 // top returns the directory that has the user's own folders.
 func (d Runner) top() string {
-	return strings.TrimSuffix(d.inbox, "/mailboxes/INBOX/"+mailmerge.DboxMails)
+	return strings.TrimSuffix(d.inbox, "/"+maildir.DboxInbox)
 }
 
 // hasMail reports whether the mail location exists. Most commands would create it.
@@ -72,7 +71,7 @@ func (u *User) nameOf(ctx context.Context, dir string) (string, error) {
 		return "", err
 	}
 	// Each attempt costs a process, so the likely names come first.
-	leaf := strings.TrimSuffix(dir, "/"+mailmerge.DboxMails)
+	leaf := strings.TrimSuffix(dir, "/"+maildir.DboxMails)
 	leaf = leaf[strings.LastIndexAny(leaf, "./")+1:]
 	likely := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasSuffix(maildir.EncodeName(name), leaf) })
 	for _, name := range append(likely, names...) {

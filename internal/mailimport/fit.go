@@ -10,11 +10,10 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 
 	"golang.org/x/sys/unix"
-
-	"pillarbox/internal/core/maildir"
 )
 
 // Store is a Pillarbox mount. The zero value stands for another filesystem.

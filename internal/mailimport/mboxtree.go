@@ -8,11 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/uncached"
 
 	"golang.org/x/sys/unix"
-
-	"pillarbox/internal/core/maildir"
 )
 
 var subscriptionFiles = []string{maildir.MboxSubscriptionsFile, ".mailboxlist"}

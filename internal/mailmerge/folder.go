@@ -19,17 +19,6 @@ import (
 	"pillarbox/objstore"
 )
 
-// Files of mail servers.
-const (
-	QuotaFile   = "maildirsize"
-	CourierUIDs = "courierimapuiddb"
-	IndexLog    = "dovecot.index.log"
-	RightsList  = "dovecot-acl-list" // a cache of the shared folders, which Dovecot rebuilds
-)
-
-// RightsFiles control who may use a folder. The first is Dovecot's ACL.
-var RightsFiles = []string{"dovecot-acl", "dovecot-shared", "courierimapacl"}
-
 // MaxRightsSize limits how much of such a file is read.
 const MaxRightsSize = 1 << 20
 
@@ -38,7 +27,7 @@ const MaxAdd = 32
 
 const (
 	maxUIDList = 1 << 30
-	// recountSize is the size of QuotaFile above which a Maildir++ server counts the mail again.
+	// recountSize is the size of maildir.QuotaFile above which a Maildir++ server counts the mail again.
 	recountSize = 5120
 )
 
@@ -126,7 +115,7 @@ func (f *Folder) assignUIDs(ctx context.Context, list objstore.Attr, names []str
 // which folders they count, and removing the file would lose Courier's limits.
 func (f *Folder) requestRecount(ctx context.Context) error {
 	for dir := f.path; len(dir) > len(f.to.Root()); dir = path.Dir(dir) {
-		file := path.Join(dir, QuotaFile)
+		file := path.Join(dir, maildir.QuotaFile)
 		if a, err := f.to.Stat(ctx, file); err != nil {
 			return err
 		} else if a != nil && a.Mode&objstore.ModeType == objstore.ModeRegular {

@@ -3,10 +3,9 @@ package mailmerge
 import (
 	"slices"
 	"strings"
-)
 
-// DboxMails is the directory that makes its parent an sdbox or mdbox folder.
-const DboxMails = "dbox-Mails"
+	"pillarbox/internal/core/maildir"
+)
 
 // FolderName has the levels of a folder's name in modified UTF-7. It is empty for a Maildir's inbox.
 type FolderName []string
@@ -14,8 +13,8 @@ type FolderName []string
 // NameOf returns the name of a folder's directory below the top of its Maildir or dbox.
 func NameOf(top, dir string) FolderName {
 	rest, separator := strings.TrimPrefix(dir, strings.TrimSuffix(top, "/")), '/'
-	if folder, dbox := strings.CutSuffix(rest, "/"+DboxMails); dbox {
-		rest = strings.TrimPrefix(folder, "/mailboxes")
+	if folder, dbox := strings.CutSuffix(rest, "/"+maildir.DboxMails); dbox {
+		rest = strings.TrimPrefix(folder, "/"+maildir.DboxFolders)
 	} else if dotted, is := strings.CutPrefix(rest, "/."); is {
 		rest, separator = dotted, '.'
 	}

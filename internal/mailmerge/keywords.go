@@ -89,7 +89,7 @@ func (f *Folder) keywordIndex(ctx context.Context, name string, preferred int) (
 }
 
 func (f *Folder) writeKeywords(ctx context.Context, k maildir.Keywords) error {
-	const temporary = maildir.KeywordsFile + ".lock" // as Dovecot names it
+	const temporary = maildir.KeywordsFile + maildir.LockSuffix // as Dovecot names it
 	dir, err := f.to.Stat(ctx, f.path)
 	if err != nil {
 		return err

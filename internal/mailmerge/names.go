@@ -24,12 +24,12 @@ func Identity(name string) string { return restoreMark.ReplaceAllString(maildir.
 // Part is cur or new. A UID list outside the folder may still name the message, as with
 // Dovecot's CONTROL option. Only a new name then gives it a new UID.
 func (f *Folder) ReturningName(ctx context.Context, part, unique string, a objstore.Attr) (string, error) {
-	for _, list := range []string{maildir.UIDListFile, CourierUIDs} {
+	for _, list := range []string{maildir.UIDListFile, maildir.CourierUIDList} {
 		if found, err := f.to.Stat(ctx, f.file(list)); err != nil || found != nil {
 			return unique, err
 		}
 	}
-	index, err := f.to.Stat(ctx, f.file(IndexLog))
+	index, err := f.to.Stat(ctx, f.file(maildir.IndexLogFile))
 	if indexed := strings.Contains(unique, ",W=") || part == "cur" && (index != nil || wasDelivered(unique, a)); err != nil || !indexed {
 		return unique, err
 	}

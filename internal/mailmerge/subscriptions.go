@@ -4,19 +4,19 @@ import (
 	"context"
 	"slices"
 	"strings"
+
+	"pillarbox/internal/core/maildir"
 )
 
 const (
-	// SubscriptionsFile lists the folders that a Dovecot user's mail program shows.
-	SubscriptionsFile = "subscriptions"
-	// MaxSubscriptionsSize limits how much of SubscriptionsFile is read.
+	// MaxSubscriptionsSize limits how much of maildir.SubscriptionsFile is read.
 	MaxSubscriptionsSize = 16 << 20
 
 	// subscriptionsHeader begins version 2, which separates levels by tabs. Version 1 uses the layout's separator.
 	subscriptionsHeader = "V\t2\n\n"
 )
 
-// Subscriptions are the folders in a SubscriptionsFile.
+// Subscriptions are the folders in a maildir.SubscriptionsFile.
 type Subscriptions []FolderName
 
 // ParseSubscriptions reads both versions of the file. The separator is "." for Maildir++, and otherwise "/".
@@ -41,7 +41,7 @@ func (s Subscriptions) AddTo(ctx context.Context, d Destination, file, separator
 	if a, err := d.Stat(ctx, file); err != nil || a == nil || len(s) == 0 {
 		return err
 	}
-	return d.WithLock(ctx, file+".lock", func() error {
+	return d.WithLock(ctx, file+maildir.LockSuffix, func() error {
 		return d.Append(ctx, file, MaxSubscriptionsSize, func(old string) string { return s.linesAfter(old, separator) })
 	})
 }

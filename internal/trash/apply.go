@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/newfile"
 	"pillarbox/objstore"
@@ -87,7 +88,7 @@ func (p *plan) prepare(ctx context.Context, j *job) (err error) {
 	from := j.file.dir
 	if j.isMessage() {
 		err = p.renameKeywords(ctx, j)
-	} else if isMessagePath(j.path()) && (!from.removed() || from.byServer || from.unindexed) {
+	} else if maildir.IsMessagePath(j.path()) && (!from.removed() || from.byServer || from.unindexed) {
 		p.note(noteSdboxFlags)
 	}
 	if err != nil {
@@ -120,7 +121,7 @@ func (p *plan) addMessages(ctx context.Context, dir *os.File, jobs []*job) error
 	// A message keeps its UID only if it returns together with its folder.
 	var renumber []string
 	to := jobs[0].to
-	unopened := p.made[to.path] && !exists(to.path, mailmerge.IndexLog)
+	unopened := p.made[to.path] && !exists(to.path, maildir.IndexLogFile)
 	for _, j := range jobs {
 		if j.err == nil && (!unopened || time.Duration(j.file.dir.deleted-j.Deleted) > removalTime) {
 			renumber = append(renumber, j.name)

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore/quota"
 )
 
@@ -67,7 +68,7 @@ func (p *plan) readSources(ctx context.Context) {
 		if j.err = p.read(ctx, &start, j.file, maxStart); j.err == nil {
 			j.err = p.readRange(ctx, io.Discard, j.file, uint64(start.Len()), j.Attr.Size)
 		}
-		if header := start.Next(maxCryptHeader); isMessagePath(j.path()) && bytes.Contains(header, []byte(cryptMagic)) {
+		if header := start.Next(maxCryptHeader); maildir.IsMessagePath(j.path()) && bytes.Contains(header, []byte(cryptMagic)) {
 			j.header = bytes.Clone(header)
 		}
 	})

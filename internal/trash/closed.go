@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -63,8 +64,8 @@ func (p *plan) planClosed() {
 // isDboxSubfolder reports whether a directory belongs to a folder other than the inbox. Closing it
 // would disturb an account that works.
 func isDboxSubfolder(path string) bool {
-	_, folder, found := strings.Cut(path+"/", "/mailboxes/")
-	return found && folder != "" && !strings.HasPrefix(dboxInbox+"/", "/mailboxes/"+folder)
+	_, folder, found := strings.Cut(path+"/", "/"+maildir.DboxFolders+"/")
+	return found && folder != "" && !strings.HasPrefix(dboxInbox+"/", "/"+maildir.DboxFolders+"/"+folder)
 }
 
 // inClosed reports whether only a restore can have created a path.

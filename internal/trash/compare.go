@@ -17,7 +17,6 @@ import (
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
-	"pillarbox/objstore/volume"
 )
 
 // Comparison describes the Maildir messages that a snapshot has at or below a path.
@@ -202,11 +201,11 @@ func (l *liveMessages) list(ctx context.Context, account string) error {
 		err := filepath.WalkDir(account, func(path string, e fs.DirEntry, err error) error {
 			switch {
 			case err != nil:
-			case e.IsDir() && volume.IsDeletionName(e.Name()):
+			case e.IsDir() && maildir.IsDeletedFolder(e.Name()):
 				return filepath.SkipDir
 			case e.IsDir():
 				dirs[path], err = true, context.Cause(ctx)
-			case isMessagePath(path) && !maildir.IsDboxFile(path):
+			case maildir.IsMessagePath(path) && !maildir.IsDboxFile(path):
 				err = l.add(path)
 			}
 			if isMissing(err) {

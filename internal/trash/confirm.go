@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+
+	"pillarbox/internal/core/maildir"
 )
 
 // A restore does not resync an mdbox itself, because that also returns all other expunged mail.
@@ -19,13 +21,13 @@ func (p *plan) isUnindexed(j *job) bool {
 		return false
 	}
 	box := j.file.dir.parent
-	newFolders := !isMessagePath(j.path()) && box != nil && box.removed() && !p.made[box.path] // of an mdbox
+	newFolders := !maildir.IsMessagePath(j.path()) && box != nil && box.removed() && !p.made[box.path] // of an mdbox
 	return !p.made[j.dir] || j.file.dir.unindexed || newFolders
 }
 
 // awaitsResync reports whether a mail file fails with errMdboxUnindexed.
 func (p *plan) awaitsResync(j *job) bool {
-	return p.user != nil && p.isUnindexed(j) && !isMessagePath(j.path())
+	return p.user != nil && p.isUnindexed(j) && !maildir.IsMessagePath(j.path())
 }
 
 // markBatch precedes the copies, so that a repeated restore knows what was never confirmed.

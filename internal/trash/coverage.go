@@ -82,7 +82,7 @@ var deliveryHeader = regexp.MustCompile(`(?im)^(Received|Return-Path|Delivered-T
 func (g *Gaps) mark(f *os.File) error {
 	path := f.Name()
 	dir, name := filepath.Base(filepath.Dir(path)), filepath.Base(path)
-	if isMessagePath(path) {
+	if maildir.IsMessagePath(path) {
 		if ino, _, err := lstat(path); err != nil || ino.Volume() != objstore.RootVolume {
 			return markHeld(f)
 		}
@@ -93,18 +93,24 @@ func (g *Gaps) mark(f *os.File) error {
 		g.Uncovered = append(g.Uncovered, path)
 		return nil
 	}
-	if dir == "tmp" || maildir.IsSearchIndex(name) || strings.HasPrefix(name, "dovecot.index") { // the cache contains headers
+	if dir == "tmp" || maildir.HasRole(name, maildir.SearchIndex|maildir.Index) { // the cache contains headers
 		return nil
 	}
 	switch head, compressed, err := readHead(f); {
 	case isMissing(err):
 		return err
-	case !compressed && strings.HasPrefix(head, mboxStart), dir == "storage" && strings.HasPrefix(name, "m."):
+	case !compressed && strings.HasPrefix(head, mboxStart), holdsMdboxMail(dir, name):
 		g.Uncovered = append(g.Uncovered, path)
-	case err != nil, attachmentName.MatchString(name), deliveryHeader.MatchString(head):
+	case err != nil, maildir.HasRole(name, maildir.Attachment), deliveryHeader.MatchString(head):
 		g.Suspected = append(g.Suspected, path)
 	}
 	return nil
+}
+
+// holdsMdboxMail also recognizes a copy of a storage file, such as m.1.broken.
+func holdsMdboxMail(dir, name string) bool {
+	fields := strings.SplitN(name, ".", 3)
+	return len(fields) > 1 && maildir.IsMdboxFile(dir, fields[0]+"."+fields[1])
 }
 
 // isCyrusFile also recognizes an empty folder. Cyrus may write its messages in place, so a
@@ -115,9 +121,9 @@ func isCyrusFile(name string) bool {
 
 // markUnopened is mark for a file that cannot be opened, such as one without a key.
 func (g *Gaps) markUnopened(path string, _ error) error {
-	if !isMessagePath(path) && isCyrusFile(filepath.Base(path)) {
+	if !maildir.IsMessagePath(path) && isCyrusFile(filepath.Base(path)) {
 		g.Uncovered = append(g.Uncovered, path)
-	} else if !isMessagePath(path) {
+	} else if !maildir.IsMessagePath(path) {
 		g.Suspected = append(g.Suspected, path)
 	} else if err := unix.Lsetxattr(path, objstore.HeldAttr, []byte{1}, 0); err != nil {
 		return fmt.Errorf("protect %s: %w", path, err)

@@ -39,7 +39,7 @@ func dboxConflicts(files []*file) (blocked func(*directory) bool) {
 	for _, f := range files {
 		if f.conflicts() {
 			tops[f.dir.removedTop()] = true
-			mdbox = mdbox || !isMessagePath(f.path())
+			mdbox = mdbox || !maildir.IsMessagePath(f.path())
 		}
 	}
 	return func(d *directory) bool { return mdbox || tops[d.removedTop()] }
@@ -49,6 +49,6 @@ func dboxConflicts(files []*file) (blocked func(*directory) bool) {
 func (m *Mount) hasMdbox() bool {
 	return slices.ContainsFunc([]string{".", "mdbox", "mail"}, func(name string) bool {
 		dir := filepath.Join(m.Path, name)
-		return exists(dir, "storage") && exists(dir, "mailboxes")
+		return exists(dir, maildir.MdboxStorage) && exists(dir, maildir.DboxFolders)
 	})
 }

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/mailmerge"
+	"pillarbox/internal/core/maildir"
 )
 
 // DboxFolder restores the rights and the subscription of a snapshot's dbox folder, which 'doveadm import' ignores.
@@ -15,7 +15,7 @@ type DboxFolder struct {
 	dir  *directory
 }
 
-// DboxFolder returns the folder with a mailmerge.DboxMails directory, if the snapshot has it.
+// DboxFolder returns the folder with a maildir.DboxMails directory, if the snapshot has it.
 func (m *Merge) DboxFolder(path string) (_ DboxFolder, found bool) {
 	for _, d := range m.plan.tree.known {
 		if d.path == path {
@@ -42,7 +42,7 @@ func (f DboxFolder) Create(ctx context.Context, create func() error) error {
 	if err := create(); err != nil {
 		return err
 	}
-	return f.plan.unlink(f.dir.path, mailmerge.RightsFiles[0])
+	return f.plan.unlink(f.dir.path, maildir.ACLFile)
 }
 
 // RestoreRights adds the rights that the live folder lacks.
@@ -56,7 +56,7 @@ func (f DboxFolder) RestoreRights(ctx context.Context) error {
 // restoreDboxSubscriptions returns the file that a dbox has lost together with its directory.
 func (p *plan) restoreDboxSubscriptions(ctx context.Context) error {
 	for _, f := range p.tree.subscriptions {
-		lost := exists(f.dir.path, "mailboxes") && !exists(f.dir.path, f.Name)
+		lost := exists(f.dir.path, maildir.DboxFolders) && !exists(f.dir.path, f.Name)
 		if !lost || !f.within(p.Path) {
 			continue
 		}

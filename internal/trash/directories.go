@@ -10,12 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
-
-// maildirParts are in the order of their creation. Dovecot takes a directory with cur
-// for a complete folder.
-var maildirParts = []string{"tmp", "new", "cur"}
 
 // ensure creates a removed directory and those above it, unless their names exist.
 func (r *restore) ensure(ctx context.Context, d *directory) error {
@@ -88,7 +85,7 @@ func (r *restore) makeRemoved(ctx context.Context, d *directory) (made bool, _ e
 
 // ensureParts completes a Maildir folder.
 func (r *restore) ensureParts(ctx context.Context, d *directory) (err error) {
-	for _, part := range maildirParts {
+	for _, part := range maildir.Parts {
 		i := slices.IndexFunc(d.children, func(c *directory) bool { return filepath.Base(c.path) == part })
 		if err == nil && i >= 0 && d.isMaildir() {
 			err = r.ensure(ctx, d.children[i])
@@ -108,7 +105,7 @@ func (r *restore) restoreControl(ctx context.Context, d *directory) error {
 		}
 	}
 	for _, f := range d.control {
-		if f.isIndex() && d.unindexed {
+		if maildir.HasRole(f.Name, maildir.Index) && d.unindexed {
 			continue
 		}
 		if err := r.copyFile(ctx, f, d.path, f.Name); err != nil && !errors.Is(err, unix.EEXIST) {

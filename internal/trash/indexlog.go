@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"pillarbox/internal/mailmerge"
+	"pillarbox/internal/core/maildir"
 )
 
 const maxIndexLog = 64 << 20
@@ -14,7 +14,7 @@ const maxIndexLog = 64 << 20
 // indexDeleted reports whether Dovecot has marked the index in a removed directory as deleted.
 // It would never open that folder again.
 func (m *Mount) indexDeleted(ctx context.Context, d *directory) (bool, error) {
-	i := slices.IndexFunc(d.control, func(f *file) bool { return f.Name == mailmerge.IndexLog })
+	i := slices.IndexFunc(d.control, func(f *file) bool { return f.Name == maildir.IndexLogFile })
 	if i < 0 {
 		return false, nil
 	}

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/doveadm"
-	"pillarbox/internal/mailmerge"
 )
 
 const (
-	dboxInbox = "/mailboxes/INBOX/" + mailmerge.DboxMails
+	dboxInbox = "/" + maildir.DboxInbox
 
 	adviceCopy      = "restore a copy of the account with --account and --to, and add its mail with 'doveadm import'"
 	adviceElsewhere = "give a narrower path, or restore Maildir messages to a new absolute path with --to and add them with 'doveadm import'"

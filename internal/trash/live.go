@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
-	"pillarbox/objstore/volume"
 )
 
 // maxPasses limits how often a liveWalk lists one account.
@@ -59,7 +59,7 @@ func (w liveWalk) run(ctx context.Context, top string) error {
 			if !isMissing(err) {
 				return err
 			}
-			if path != top && (e.IsDir() || isMessagePath(path)) { // not a lock file, or a delivery in progress
+			if path != top && (e.IsDir() || maildir.IsMessagePath(path)) { // not a lock file, or a delivery in progress
 				l.settled = false
 			}
 			return nil
@@ -118,7 +118,7 @@ func (l *listing) visitDir(ctx context.Context, path string) error {
 }
 
 func (l *listing) visitFile(f *os.File) error {
-	if !isMessagePath(f.Name()) {
+	if !maildir.IsMessagePath(f.Name()) {
 		return l.file(f)
 	}
 	var st unix.Stat_t
@@ -135,8 +135,4 @@ func (l *listing) visitFile(f *os.File) error {
 	err := l.file(f)
 	l.messages[id] = err == nil
 	return err
-}
-
-func isMessagePath(path string) bool {
-	return volume.IsMessage(filepath.Base(filepath.Dir(path)), filepath.Base(path))
 }

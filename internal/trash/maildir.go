@@ -18,9 +18,6 @@ import (
 	"pillarbox/objstore/fault"
 )
 
-// uidValidityFile is at the top of each Dovecot namespace, unless the CONTROL option moves it.
-const uidValidityFile = "dovecot-uidvalidity"
-
 // Folder is the Maildir folder that restored messages go to.
 type Folder struct {
 	path string // of a folder's directory
@@ -48,7 +45,7 @@ func ParseFolder(s string) (Folder, error) {
 
 // WithTree returns a folder below which the messages keep their own folders.
 func (f Folder) WithTree() (Folder, error) {
-	isTop := f.path != "" && (isMaildirName(f.path) || exists(f.path, uidValidityFile))
+	isTop := f.path != "" && (isMaildirName(f.path) || exists(f.path, maildir.UIDValidityFile))
 	if !f.IsSet() || f.name == "." || isTop {
 		return f, fault.Usage.Errorf("--keep-folders needs --to with a folder other than the inbox")
 	}
@@ -216,7 +213,7 @@ func (r *restore) createFolder(ctx context.Context, to *folder) (err error) {
 		return err
 	}
 	err = r.makeLike(ctx, to.parent, to.levels...)
-	for _, part := range maildirParts {
+	for _, part := range maildir.Parts {
 		if err == nil {
 			err = r.makeLike(ctx, to.path, part)
 		}
@@ -250,14 +247,14 @@ func (r *restore) inboxOf(folder *directory) *directory {
 // publicTopOf returns the top of a namespace without an inbox, or nil. No folder lies above the given one.
 func (r *restore) publicTopOf(folder *directory) *directory {
 	name := filepath.Base(folder.path)
-	if folder == r.account || isMaildirName(name) || exists(folder.path, uidValidityFile) {
+	if folder == r.account || isMaildirName(name) || exists(folder.path, maildir.UIDValidityFile) {
 		return nil
 	}
 	if name[0] == '.' && folder.parent != r.account { // in a home, it may be a hidden Maildir
 		return folder.parent
 	}
 	for d := folder; d.parent != nil && d != r.account; d = d.parent {
-		if exists(d.parent.path, uidValidityFile) {
+		if exists(d.parent.path, maildir.UIDValidityFile) {
 			return d.parent
 		}
 	}
@@ -296,7 +293,7 @@ func (r *restore) markFolder(ctx context.Context, path string) error {
 		return err
 	}
 	err = r.inDir(path, func(dir *os.File) error {
-		return r.createFile(ctx, dir, "maildirfolder", mailmerge.FileAttrIn(like), func(*os.File) error { return nil })
+		return r.createFile(ctx, dir, maildir.FolderMarkerFile, mailmerge.FileAttrIn(like), func(*os.File) error { return nil })
 	})
 	if errors.Is(err, unix.EEXIST) {
 		return nil
@@ -305,7 +302,7 @@ func (r *restore) markFolder(ctx context.Context, path string) error {
 }
 
 func (r *restore) readFolder(f *folder) error {
-	for _, part := range []string{"new", "cur"} { // messages move in this order
+	for _, part := range maildir.MessageParts { // messages move in this order
 		err := r.inDir(filepath.Join(f.path, part), func(dir *os.File) error {
 			names, err := dir.Readdirnames(-1)
 			for _, name := range names {

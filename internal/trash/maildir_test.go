@@ -2,6 +2,7 @@ package trash
 
 import (
 	"errors"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -28,6 +29,20 @@ func TestFolderLevels(t *testing.T) {
 		}
 		if got := strings.Join(f.levels(), " "); got != want {
 			t.Errorf("%q: got %q, want %q", given, got, want)
+		}
+	}
+}
+
+func TestFileKinds(t *testing.T) {
+	for name, want := range map[string]struct{ message, control bool }{
+		"cur/1700000000.P1.mx:2,S":     {message: true},
+		"cur/.1700000000.P1.mx.Xa81bc": {}, // an unfinished copy by rsync
+		"new/dovecot-uidlist":          {control: true},
+		".Sent/courierpop3dsizelist":   {control: true},
+	} {
+		f := &file{dir: &directory{path: filepath.Dir(name), parent: &directory{}}}
+		if f.Name = filepath.Base(name); f.isMessage() != want.message || f.isControl() != want.control {
+			t.Errorf("%s: message %v, control file %v", name, f.isMessage(), f.isControl())
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"pillarbox/internal/audit"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -16,7 +17,7 @@ import (
 const changedFile = "the file has changed and cannot be merged; restore a copy of the account with --account and --to"
 
 // IsMessage reports whether a restored item is a Maildir message.
-func (it Item) IsMessage() bool { return isMessagePath(it.Path) }
+func (it Item) IsMessage() bool { return maildir.IsMessagePath(it.Path) }
 
 // Root returns the mount point.
 func (m *Mount) Root() string { return m.top.Name() }
@@ -100,7 +101,7 @@ func (r *restore) missingOthers(c *Comparison) (missing []*file) {
 		switch st, err := os.Lstat(it.Path); {
 		case isMissing(err):
 			folder := f.dir
-			if filepath.Base(folder.path) == courierKeywords {
+			if filepath.Base(folder.path) == maildir.CourierKeywords {
 				folder = folder.parent
 			}
 			if !folder.removed() || refilled[folder] || !c.tree.filled[folder] || it.Path == c.Path { // else it was renamed
@@ -130,7 +131,7 @@ func (c *Comparison) missingDirs() []*directory {
 		if d.isMaildir() {
 			return c.tree.filled[d]
 		}
-		isPart := d.parent.isMaildir() && slices.Contains(maildirParts, filepath.Base(d.path))
+		isPart := d.parent.isMaildir() && maildir.IsPart(filepath.Base(d.path))
 		return len(d.keywords) == 0 && (!isPart || d.parent.removed())
 	})
 }

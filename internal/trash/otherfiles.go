@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
@@ -16,13 +17,8 @@ import (
 // mboxStart begins every mbox file.
 const mboxStart = "From "
 
-const courierKeywords = "courierimapkeywords"
-
-// attachmentName matches the files in Dovecot's mail_attachment_dir: a hash and a GUID.
-var attachmentName = regexp.MustCompile(`^[0-9a-f]{16,}-[0-9a-f]{32}`)
-
 // folderFiles describe folders, and affect neither delivery nor access.
-var folderFiles = []string{"maildirfolder", "subscriptions", ".subscriptions", "courierimapsubscribed", "dovecot-attributes"}
+const folderFiles = maildir.FolderMarker | maildir.Subscriptions | maildir.Attributes
 
 // withoutOthers leaves out the files of a live account that are not mail. A Sieve script can
 // redirect mail, and an old journal can damage a database. It also returns the directories
@@ -56,12 +52,17 @@ func (r *restore) withoutOthers(ctx context.Context, t *tree, files []*file) (re
 	return rest, unneeded
 }
 
-// mailNames are files and directories that only a mail user's home has.
-var mailNames = regexp.MustCompile(`(?i)^(cur|\.?maildir|mail|mbox|inbox|[ms]dbox|mailboxes|\.imap|.*sieve|\.(forward|procmailrc|mailfilter|qmail|courier).*)$`)
+// usualNames are the usual names of a user's mail, and of the settings for its delivery.
+var usualNames = regexp.MustCompile(`(?i)^(\.?maildir|mail|mbox|inbox|[ms]dbox|.*sieve|\.(forward|procmailrc|mailfilter|qmail|courier).*)$`)
+
+// marksMailUser reports whether only a mail user's home has a file or directory of this name.
+func marksMailUser(name string) bool {
+	return slices.Contains(maildir.RootMarkers, strings.ToLower(name)) || usualNames.MatchString(name)
+}
 
 // isMailAccount tells a mail user's home from a bucket or a directory of images.
 func (t *tree) isMailAccount() bool {
-	if slices.ContainsFunc(t.files, func(f *file) bool { return f.isMessage() || mailNames.MatchString(f.Name) }) {
+	if slices.ContainsFunc(t.files, func(f *file) bool { return f.isMessage() || marksMailUser(f.Name) }) {
 		return true
 	}
 	top, err := os.Open(t.top.path)
@@ -70,13 +71,13 @@ func (t *tree) isMailAccount() bool {
 	}
 	defer func() { _ = top.Close() }()
 	names, _ := top.Readdirnames(10_000) // a home has fewer
-	return slices.ContainsFunc(names, mailNames.MatchString)
+	return slices.ContainsFunc(names, marksMailUser)
 }
 
 // isMail reports whether a file holds mail or describes a folder.
 func (m *Mount) isMail(ctx context.Context, f *file) (bool, error) {
-	if f.isMessage() || maildir.IsDboxFile(f.path()) || attachmentName.MatchString(f.Name) || slices.Contains(folderFiles, f.Name) ||
-		filepath.Base(f.dir.path) == courierKeywords {
+	if f.isMessage() || maildir.IsDboxFile(f.path()) || maildir.HasRole(f.Name, maildir.Attachment|folderFiles) ||
+		filepath.Base(f.dir.path) == maildir.CourierKeywords {
 		return true, nil
 	}
 	// A .forward file may begin like an mbox file.

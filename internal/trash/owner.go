@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"pillarbox/internal/mailmerge"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -53,7 +53,8 @@ func (p *plan) ownerOf(dir string) (objstore.Attr, error) {
 	a, err := attrOf(dir)
 	top := p.tree.top
 	newHome := dir == top.path && top.removed() && top.attr.Uid != a.Uid
-	hasMail := exists(dir, "cur") || slices.Contains([]string{"cur", "new", "mailboxes", mailmerge.DboxMails}, filepath.Base(dir))
+	base := filepath.Base(dir)
+	hasMail := exists(dir, "cur") || base == maildir.DboxFolders || slices.Contains(maildir.MessageDirs, base)
 	if mountpoint.Within(dir, p.target) && (newHome || hasMail) {
 		return a, err
 	}

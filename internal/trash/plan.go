@@ -31,7 +31,7 @@ func (f *file) holdsMail() bool {
 	return f.Attr.Mode&objstore.ModeType == objstore.ModeRegular && isMailPath(f.path())
 }
 
-func isMailPath(path string) bool { return isMessagePath(path) || maildir.IsDboxFile(path) }
+func isMailPath(path string) bool { return maildir.IsMessagePath(path) || maildir.IsDboxFile(path) }
 
 // folder returns the directory that has the rights for a file.
 func (f *file) folder() *directory {

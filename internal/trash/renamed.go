@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
-	"pillarbox/objstore/volume"
 )
 
 // livePath returns the present path of a snapshot's directory. It follows a folder that the user
@@ -18,7 +18,7 @@ func (t *snapshotTree) livePath(f *file) string {
 	if now == "" || isMaildirName(f.Name) {
 		return f.path()
 	}
-	if isTrashFolder(t.top.path, now) || slices.ContainsFunc(strings.Split(now, "/"), volume.IsDeletionName) || !t.isFolderRename(f, now) {
+	if isTrashFolder(t.top.path, now) || slices.ContainsFunc(strings.Split(now, "/"), maildir.IsDeletedFolder) || !t.isFolderRename(f, now) {
 		return f.path()
 	}
 	t.renamed[f.path()] = now
@@ -44,7 +44,7 @@ func (t *snapshotTree) isFolderRename(f *file, now string) bool {
 		inHome := f.dir == t.top && !exists(f.dir.path, "cur")
 		return !inHome && filepath.Dir(now) == f.dir.path && filepath.Base(now)[0] == '.'
 	}
-	for d := f.dir; d != t.top.parent && !slices.Contains(maildirParts, f.Name); d = d.parent {
+	for d := f.dir; d != t.top.parent && !maildir.IsPart(f.Name); d = d.parent {
 		if exists(d.path, "cur") && mountpoint.Within(now, d.path) {
 			return true
 		}

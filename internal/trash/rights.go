@@ -11,13 +11,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 )
 
 // addRights records a file that controls access to the directory, unless a newer one has its name.
 func (d *directory) addRights(f *file) (isRights bool) {
-	isRights = slices.Contains(mailmerge.RightsFiles, f.Name)
+	isRights = slices.Contains(maildir.RightsFiles, f.Name)
 	if isRights && !slices.ContainsFunc(d.rights, func(newer *file) bool { return newer.Name == f.Name }) {
 		d.rights = append(d.rights, f)
 	}
@@ -36,7 +37,7 @@ func (p *plan) checkRights(ctx context.Context) error {
 		seen[j.file.dir] = true
 		switch lost := d.replaced || j.file.dir.removed(); {
 		case p.To.IsSet():
-			closed := len(d.rights) > 0 || exists(d.path, mailmerge.RightsFiles[0])
+			closed := len(d.rights) > 0 || exists(d.path, maildir.ACLFile)
 			if closed && j.to.public && !exists(j.to.path, "cur") {
 				return fmt.Errorf("%q has an ACL, and a new public folder would have none; first create %q with suitable rights", d.path, j.to.path)
 			}
@@ -110,7 +111,7 @@ func (m *Mount) copyRights(ctx context.Context, d *directory) error {
 func (r *restore) resetRightsList(folders ...*directory) error {
 	for _, d := range folders {
 		for dir := d.path; len(d.rights) > 0 && len(dir) >= len(r.account.path); dir = filepath.Dir(dir) {
-			if err := r.unlink(dir, mailmerge.RightsList); err != nil {
+			if err := r.unlink(dir, maildir.ACLListFile); err != nil {
 				return err
 			}
 		}

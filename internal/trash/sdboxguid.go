@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
 )
 
 // maxTrailer limits the metadata that is read from the end of an sdbox file.
@@ -29,7 +31,7 @@ func parseSdboxGUID(end []byte) string {
 func (m *Mount) importedAgain(ctx context.Context, files []*file) (map[*file]bool, error) {
 	byDir, found := map[string][]*file{}, map[*file]bool{}
 	for _, f := range files {
-		if !f.isMessage() && isMessagePath(f.path()) {
+		if !f.isMessage() && maildir.IsMessagePath(f.path()) {
 			byDir[f.dir.path] = append(byDir[f.dir.path], f)
 		}
 	}
@@ -73,7 +75,7 @@ func readSdboxGUID(dir *os.File, name string, since int64) (string, error) {
 	if err := unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return "", &os.PathError{Op: "stat", Path: dir.Name() + "/" + name, Err: err}
 	}
-	if !strings.HasPrefix(name, "u.") || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Ctim.Nano() < since {
+	if !strings.HasPrefix(name, maildir.SdboxPrefix) || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Ctim.Nano() < since {
 		return "", nil
 	}
 	f, err := openAt(dir, name, unix.O_RDONLY, 0)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/mountpoint"
 )
@@ -77,7 +78,7 @@ func (r *restore) noteTrashFolder(t *tree, selected []*file) {
 
 // isTrashFolder reports whether a folder, which need not exist, is the IMAP folder Trash or lies below it.
 func isTrashFolder(account, dir string) bool {
-	top, _, dbox := strings.Cut(dir, "/mailboxes/")
+	top, _, dbox := strings.Cut(dir, "/"+maildir.DboxFolders+"/")
 	if filepath.Base(dir)[0] == '.' {
 		top = filepath.Dir(dir)
 	} else if !dbox { // LAYOUT=fs, in the home or in one of its directories

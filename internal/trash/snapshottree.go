@@ -11,7 +11,6 @@ import (
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
-	"pillarbox/objstore/volume"
 )
 
 // snapshotTree presents a snapshot like the trash of its account. A directory counts as removed
@@ -102,13 +101,13 @@ func (t *snapshotTree) readDir(ctx context.Context, d *directory, ino objstore.I
 	isFolder := has("cur")
 	if isFolder {
 		t.maildirs++
-	} else if box == nil && has("mailboxes") && (has("storage") || t.hasDboxInbox(ctx, ino) || has(uidValidityFile)) {
+	} else if box == nil && has(maildir.DboxFolders) && (has(maildir.MdboxStorage) || t.hasDboxInbox(ctx, ino) || has(maildir.UIDValidityFile)) {
 		box = &Dbox{Format: "sdbox", Path: d.path, Top: ino, Partial: true}
-		if has("storage") {
+		if has(maildir.MdboxStorage) {
 			box.Format = "mdbox"
 		}
 		defer func() {
-			box.Partial = box.Partial || has("dbox-alt-root")
+			box.Partial = box.Partial || has(maildir.DboxAltLink)
 			t.dboxes = append(t.dboxes, *box)
 		}()
 	}
@@ -121,7 +120,7 @@ func (t *snapshotTree) readDir(ctx context.Context, d *directory, ino objstore.I
 			}
 			err = t.readDir(ctx, &directory{path: f.path()}, f.Ino, box)
 		case box != nil:
-			box.Files, box.Partial = append(box.Files, f.Ino), box.Partial && f.Name != mailmerge.IndexLog
+			box.Files, box.Partial = append(box.Files, f.Ino), box.Partial && f.Name != maildir.IndexLogFile
 		case f.isDisposable():
 		case f.Attr.IsDir():
 			var sub *directory
@@ -157,7 +156,7 @@ func (t *snapshotTree) record(f *file) {
 }
 
 func (t *snapshotTree) hasDboxInbox(ctx context.Context, dir objstore.Ino) bool {
-	for _, name := range []string{"mailboxes", "INBOX", "dbox-Mails"} {
+	for _, name := range []string{maildir.DboxFolders, "INBOX", maildir.DboxMails} {
 		a, err := t.from.FS.Lookup(ctx, dir, name)
 		if err != nil { // readDir reports damage
 			return false
@@ -182,11 +181,11 @@ func (t *snapshotTree) addDir(f *file) (*directory, error) {
 func (f *file) isDisposable() bool {
 	switch kind := f.Attr.Mode & objstore.ModeType; {
 	case kind == objstore.ModeDir:
-		return volume.IsDeletionName(f.Name) || slices.Contains(maildir.SearchIndexDirs, f.Name)
+		return maildir.IsDeletedFolder(f.Name) || slices.Contains(maildir.SearchIndexDirs, f.Name)
 	case kind != objstore.ModeRegular && kind != objstore.ModeSymlink:
 		return true
-	case f.isMessage():
-		return !isMessagePath(f.path())
+	case f.dir.parent != nil && maildir.IsMessagePart(filepath.Base(f.dir.path)):
+		return !f.isMessage()
 	}
-	return maildir.LockMark(f.Name) != 0 || strings.HasSuffix(f.Name, ".lock") || f.Name == mailmerge.QuotaFile
+	return maildir.LockMark(f.Name) != 0 || strings.HasSuffix(f.Name, maildir.LockSuffix) || f.Name == maildir.QuotaFile
 }

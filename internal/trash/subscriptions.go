@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 )
 
@@ -16,11 +17,11 @@ import (
 func (p *plan) subscribe(ctx context.Context, dirs []*directory) error {
 	byTop := map[string]mailmerge.Subscriptions{}
 	for _, d := range dirs {
-		top, _, inDbox := strings.Cut(d.path, "/mailboxes/")
+		top, _, inDbox := strings.Cut(d.path, "/"+maildir.DboxFolders+"/")
 		if d.isMaildir() {
 			namespace, _ := p.namespaceOf(d)
 			top = namespace.path
-		} else if !inDbox || filepath.Base(d.path) != mailmerge.DboxMails {
+		} else if !inDbox || filepath.Base(d.path) != maildir.DboxMails {
 			continue
 		}
 		deleted := p.snapshot != nil || d.byServer
@@ -35,7 +36,7 @@ func (p *plan) subscribe(ctx context.Context, dirs []*directory) error {
 		}
 	}
 	for top, names := range byTop {
-		path := filepath.Join(p.controlDir(top), mailmerge.SubscriptionsFile)
+		path := filepath.Join(p.controlDir(top), maildir.SubscriptionsFile)
 		if p.snapshot != nil {
 			old, err := p.earlierSubscriptions(ctx, path)
 			if err != nil {
@@ -52,11 +53,11 @@ func (p *plan) subscribe(ctx context.Context, dirs []*directory) error {
 
 // controlDir returns the directory with a namespace's subscriptions. Dovecot's CONTROL option moves them.
 func (p *plan) controlDir(top string) string {
-	if exists(top, mailmerge.SubscriptionsFile) || !exists(top, "cur") {
+	if exists(top, maildir.SubscriptionsFile) || !exists(top, "cur") {
 		return top
 	}
 	for _, d := range p.tree.known {
-		if d != nil && exists(d.path, ".INBOX") && exists(d.path, mailmerge.SubscriptionsFile) {
+		if d != nil && exists(d.path, ".INBOX") && exists(d.path, maildir.SubscriptionsFile) {
 			return d.path
 		}
 	}
@@ -65,7 +66,7 @@ func (p *plan) controlDir(top string) string {
 
 // separatorIn returns the separator of the folder names that a namespace stores.
 func (p *plan) separatorIn(top string) string {
-	if exists(top, "mailboxes") || p.nestsFolders(&directory{path: top}) {
+	if exists(top, maildir.DboxFolders) || p.nestsFolders(&directory{path: top}) {
 		return "/"
 	}
 	return "."

@@ -4,12 +4,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
-	"pillarbox/objstore/volume"
 )
 
 // lostDir receives the entries whose directory is unknown, below the account's top.
@@ -21,7 +18,7 @@ type directory struct {
 	parent *directory // nil for the mount point, and may be nil for a live directory
 
 	keywords []*file // its deleted maildir.KeywordsFile, newest first
-	rights   []*file // its mailmerge.RightsFiles
+	rights   []*file // its maildir.RightsFiles
 	replaced bool    // another directory has its path now; the trash sets this only for an account
 
 	// The rest describes a removed directory.
@@ -69,22 +66,14 @@ type file struct {
 
 func (f *file) path() string { return filepath.Join(f.dir.path, f.Name) }
 
-// isMessage reports whether the file was in a Maildir.
+// isMessage reports whether the file was a message in a Maildir.
 func (f *file) isMessage() bool {
-	name := filepath.Base(f.dir.path)
-	return (name == "cur" || name == "new") && f.dir.parent != nil
+	return f.dir.parent != nil && maildir.IsMaildirMessage(filepath.Base(f.dir.path), f.Name)
 }
 
 // isControl reports whether a mail server derives the file from a folder's contents.
 // Such a file is valid only in the directory that it was made for.
-func (f *file) isControl() bool {
-	return f.isIndex() || slices.ContainsFunc([]string{maildir.UIDListFile, maildir.KeywordsFile, uidValidityFile, mailmerge.CourierUIDs, mailmerge.RightsList},
-		func(prefix string) bool { return strings.HasPrefix(f.Name, prefix) })
-}
-
-func (f *file) isIndex() bool {
-	return strings.HasPrefix(f.Name, "dovecot.") && (strings.Contains(f.Name, ".index") || strings.HasPrefix(f.Name, "dovecot.mailbox.log"))
-}
+func (f *file) isControl() bool { return maildir.HasRole(f.Name, maildir.FolderBound) }
 
 // tree gives paths to the trash entries of one volume.
 type tree struct {
@@ -135,7 +124,7 @@ func (t *tree) add(f *file) {
 }
 
 func (t *tree) addSubscriptions(f *file) {
-	if f.Name == mailmerge.SubscriptionsFile && f.Attr.Mode&objstore.ModeType == objstore.ModeRegular {
+	if f.Name == maildir.SubscriptionsFile && f.Attr.Mode&objstore.ModeType == objstore.ModeRegular {
 		t.subscriptions = append(t.subscriptions, f)
 	}
 }
@@ -156,7 +145,7 @@ func (t *tree) resolve(ino objstore.Ino) *directory {
 	last := entries[len(entries)-1]
 	d, origin := &directory{attr: last.Attr, volume: t.volume, deleted: last.Deleted}, last
 	for _, e := range entries {
-		if d.entries = append(d.entries, e.TrashID); volume.IsDeletionName(e.Name) {
+		if d.entries = append(d.entries, e.TrashID); maildir.IsDeletedFolder(e.Name) {
 			d.byServer = true
 		} else {
 			origin = e

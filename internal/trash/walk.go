@@ -53,7 +53,7 @@ func (m *Mount) eachSelectedTree(ctx context.Context, fn func(*tree) error) erro
 		return result
 	}
 	defer func() { m.Path = given }()
-	for _, part := range []string{"cur", "new"} {
+	for _, part := range slices.Backward(maildir.MessageParts) {
 		m.Path = filepath.Join(filepath.Dir(given), part)
 		if err := m.eachTreeAtPath(ctx, fn); err == nil {
 			result = nil
@@ -79,10 +79,10 @@ func spellingsIn(path string, exists func(dir, name string) bool) []string {
 	all := []string{path, filepath.Join(dir, missing)}
 	// The top of a public namespace has no inbox, and therefore no cur.
 	dotted := filepath.Join(dir, "."+strings.ReplaceAll(strings.TrimPrefix(missing, "."), "/", "."))
-	if missing != "" && (exists(dir, "cur") || exists(dotted, "cur") || exists(dir, uidValidityFile)) {
+	if missing != "" && (exists(dir, "cur") || exists(dotted, "cur") || exists(dir, maildir.UIDValidityFile)) {
 		all = append(all, dotted)
 	}
-	if strings.EqualFold(missing, "INBOX") && exists(dir, "INBOX/dbox-Mails") {
+	if strings.EqualFold(missing, "INBOX") && exists(dir, "INBOX/"+maildir.DboxMails) {
 		all = append(all, filepath.Join(dir, "INBOX"))
 	}
 	return slices.Compact(all)

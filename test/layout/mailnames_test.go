@@ -17,8 +17,7 @@ import (
 var maySpellMailNames = []string{
 	"internal/core/maildir",
 	"cmd/internal/bench", "internal/sim", // they imitate a mail server
-	"fusefs",                                                                                                // not converted yet
-	"internal/mailmerge", "internal/trash", "internal/doveadm", "internal/offsite", "cachefs/durability.go", // not converted yet
+	"fusefs", // not converted yet
 }
 
 func TestMailNamesAreInOnePackage(t *testing.T) {

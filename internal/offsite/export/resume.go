@@ -14,7 +14,6 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"
-	"pillarbox/objstore/volume"
 )
 
 // Mail servers, holds and the trash ignore these names.
@@ -98,7 +97,7 @@ type earlier map[string]string
 // identity is a file's path, except that a message keeps it when its flags change.
 func identity(path string) string {
 	dir, name := filepath.Dir(path), filepath.Base(path)
-	if volume.IsMessage(filepath.Base(dir), name) {
+	if maildir.IsMessage(filepath.Base(dir), name) {
 		return filepath.Dir(dir) + "//" + maildir.UniqueName(name)
 	}
 	return path

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"pillarbox/internal/core/filecopy"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
-	"pillarbox/objstore/volume"
 )
 
 // account rescues the files of one replica of a volume.
@@ -110,7 +110,7 @@ func (a *account) run(ctx context.Context, before ...*account) (unlisted error) 
 		case slices.ContainsFunc(a.earlier, func(r replica) bool { return r.account.settled[n.version()] }):
 		case a.isNew(n) || n.attr.Ctime >= a.opt.Since.UnixNano():
 			a.settle(n, a.rescue(ctx, n))
-		case len(a.holds) > 0 && volume.IsMessage(n.parent.name, n.name): // the new primary may have purged it
+		case len(a.holds) > 0 && maildir.IsMessage(n.parent.name, n.name): // the new primary may have purged it
 			a.settle(n, a.keepHeld(ctx, n))
 		}
 	}
@@ -200,7 +200,7 @@ func (a *account) rescue(ctx context.Context, n *node) error {
 
 // deletedLater reports whether the new primary or another replica has provably deleted a message.
 func (a *account) deletedLater(ctx context.Context, n *node) (bool, error) {
-	if !a.skipDeleted || !volume.IsMessage(n.parent.name, n.name) {
+	if !a.skipDeleted || !maildir.IsMessage(n.parent.name, n.name) {
 		return false, nil
 	}
 	if a.past.had(n) {

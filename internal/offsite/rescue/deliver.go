@@ -12,7 +12,6 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
-	"pillarbox/objstore/volume"
 )
 
 // folderMerge delivers the missing messages of one Maildir folder.
@@ -117,7 +116,7 @@ func (a *account) folderFor(ctx context.Context, src *node) *node {
 	}
 	top := a.moved(inbox, a.target).path()
 	below, inMaildir := strings.CutPrefix(live.path(), top+"/")
-	if !inMaildir || mailmerge.NameOf(top, live.path()).IsTrash() || slices.ContainsFunc(strings.Split(below, "/"), volume.IsDeletionName) {
+	if !inMaildir || mailmerge.NameOf(top, live.path()).IsTrash() || slices.ContainsFunc(strings.Split(below, "/"), maildir.IsDeletedFolder) {
 		return same
 	}
 	return live
@@ -125,7 +124,7 @@ func (a *account) folderFor(ctx context.Context, src *node) *node {
 
 // makeFolder creates cur last, because Dovecot then takes the folder to be complete.
 func (r *rescuer) makeFolder(ctx context.Context, dir *node, like objstore.Attr) error {
-	for _, name := range []string{"tmp", "new", "cur"} {
+	for _, name := range maildir.Parts {
 		if _, err := r.resolve(ctx, dir.child(name, like), true); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"path"
 
 	"pillarbox/internal/core/filecopy"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 )
@@ -19,7 +20,7 @@ func (a *account) checkRights(ctx context.Context, src, dst *node) error {
 	if live := a.liveDir(src); live != nil && live.path() == dst.path() {
 		return nil
 	}
-	for _, name := range mailmerge.RightsFiles {
+	for _, name := range maildir.RightsFiles {
 		attr, err := a.from.Lookup(ctx, src.attr.Ino, name)
 		if objstore.Gone(err) || attr.Mode&objstore.ModeType == objstore.ModeSymlink {
 			continue
@@ -45,7 +46,7 @@ func (a *account) prepareNewFolder(ctx context.Context, src, dst *node) error {
 	if _, err := a.resolve(ctx, dst.child("cur", src.attr), false); !objstore.Gone(err) {
 		return err
 	}
-	for _, name := range mailmerge.RightsFiles {
+	for _, name := range maildir.RightsFiles {
 		attr, err := a.from.Lookup(ctx, src.attr.Ino, name)
 		if objstore.Gone(err) {
 			continue
@@ -70,7 +71,7 @@ func (a *account) subscribe(ctx context.Context, folder *node) error {
 		separator = "."
 	}
 	for top := folder.parent; top != a.top.parent; top = top.parent {
-		file, err := a.from.Lookup(ctx, top.attr.Ino, mailmerge.SubscriptionsFile)
+		file, err := a.from.Lookup(ctx, top.attr.Ino, maildir.SubscriptionsFile)
 		if objstore.Gone(err) {
 			continue
 		} else if err != nil {
@@ -81,7 +82,7 @@ func (a *account) subscribe(ctx context.Context, folder *node) error {
 		if err != nil || !mailmerge.ParseSubscriptions(text, separator).Has(name) {
 			return err
 		}
-		live := path.Join(a.moved(top, a.target).path(), mailmerge.SubscriptionsFile)
+		live := path.Join(a.moved(top, a.target).path(), maildir.SubscriptionsFile)
 		return mailmerge.Subscriptions{name}.AddTo(ctx, destination{a.to.FS}, live, separator)
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
@@ -60,9 +61,9 @@ func (a *account) mergeMissing(ctx context.Context) error {
 func (a *account) checkLayout(context.Context) error {
 	hasMaildir, hasDbox := false, false
 	for _, dir := range a.dirs {
-		hasMaildir, hasDbox = hasMaildir || dir.name == "cur", hasDbox || dir.name == mailmerge.DboxMails
+		hasMaildir, hasDbox = hasMaildir || dir.name == "cur", hasDbox || dir.name == maildir.DboxMails
 	}
-	hadDbox := slices.ContainsFunc(a.nodes, func(n *node) bool { return n.name == mailmerge.DboxMails })
+	hadDbox := slices.ContainsFunc(a.nodes, func(n *node) bool { return n.name == maildir.DboxMails })
 	if hasDbox && !hadDbox && !hasMaildir {
 		return errors.New("the account has dbox mail now; create an empty Maildir in it, repeat the command, and run 'doveadm import'")
 	}

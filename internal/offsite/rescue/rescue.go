@@ -14,13 +14,13 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/stack"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/doveadm"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
@@ -88,7 +88,7 @@ func (n *node) path() string {
 }
 
 func (n *node) isMessage() bool {
-	return n.attr.Mode&objstore.ModeType == objstore.ModeRegular && (n.parent.name == "new" || n.parent.name == "cur")
+	return n.attr.Mode&objstore.ModeType == objstore.ModeRegular && maildir.IsMaildirMessage(n.parent.name, n.name)
 }
 
 // rescuer copies from one source.
@@ -225,6 +225,5 @@ func (r *rescuer) disposable(ctx context.Context, n *node) bool {
 	if n.parent.name == "tmp" {
 		return r.isFolder(ctx, n.parent.parent)
 	}
-	return slices.ContainsFunc([]string{"dovecot-uid", "dovecot.index", "dovecot.list.index", "dovecot.mailbox.log", "courierimapuiddb", "maildirsize", "maildirfolder"},
-		func(prefix string) bool { return strings.HasPrefix(n.name, prefix) }) && r.isFolder(ctx, n.parent)
+	return maildir.HasRole(n.name, maildir.Index|maildir.UIDs|maildir.QuotaUsage|maildir.FolderMarker) && r.isFolder(ctx, n.parent)
 }

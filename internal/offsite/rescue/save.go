@@ -12,7 +12,6 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
-	"pillarbox/objstore/volume"
 )
 
 // saveFiles copies the files that cannot be merged into one directory. Dovecot can import an
@@ -32,13 +31,13 @@ func (a *account) saveFiles(ctx context.Context) error {
 		case box == nil:
 			wanted[n] = true
 		case !recordsMail(n):
-			wanted[n] = !strings.HasPrefix(n.name, "dovecot")
+			wanted[n] = !isDboxMetadata(n)
 		case changed[box] == "" && !a.outdated(ctx, n):
 			changed[box] = all[box]
 		}
 	}
 	files := slices.DeleteFunc(slices.Clone(a.nodes), func(n *node) bool {
-		inChangedBox := n.isFile() && changed.around(n) != nil && !strings.HasSuffix(n.name, ".lock")
+		inChangedBox := n.isFile() && changed.around(n) != nil && !strings.HasSuffix(n.name, maildir.LockSuffix)
 		return !wanted[n] && !inChangedBox
 	})
 	set := newSaveSet(files, changed)
@@ -111,7 +110,7 @@ type saveSet struct {
 func newSaveSet(files []*node, boxes dboxes) saveSet {
 	set, sum := saveSet{files: files}, sha256.New()
 	for _, n := range files {
-		if boxes.around(n) != nil && strings.HasPrefix(n.name, "dovecot") {
+		if boxes.around(n) != nil && isDboxMetadata(n) {
 			sum.Write(fmt.Appendln(nil, uint64(n.attr.Ino), n.attr.Size, n.attr.Mtime))
 		} else {
 			set.withoutIndexes = append(set.withoutIndexes, n)
@@ -176,12 +175,12 @@ type dboxes map[*node]string
 func findDboxes(nodes []*node) dboxes {
 	found := dboxes{}
 	for _, n := range nodes {
-		if n.name != "dbox-Mails" {
+		if n.name != maildir.DboxMails {
 			continue
 		}
 		var top *node
 		for dir := n; dir != nil && !dir.attr.Ino.IsVolumeRoot(); dir = dir.parent {
-			if dir.name == "mailboxes" {
+			if dir.name == maildir.DboxFolders {
 				top = dir.parent
 			}
 		}
@@ -190,7 +189,7 @@ func findDboxes(nodes []*node) dboxes {
 		}
 	}
 	for _, n := range nodes {
-		if n.name == "storage" && found[n.parent] != "" {
+		if n.name == maildir.MdboxStorage && found[n.parent] != "" {
 			found[n.parent] = "mdbox"
 		}
 	}
@@ -205,10 +204,15 @@ func (d dboxes) around(n *node) *node {
 	return n
 }
 
+// isDboxMetadata leaves out Dovecot's hidden files, such as the Sieve script of a home that is also a dbox.
+func isDboxMetadata(n *node) bool {
+	return maildir.HasRole(n.name, maildir.DovecotLike) && !strings.HasPrefix(n.name, ".")
+}
+
 // recordsMail reports whether a delivery to a dbox creates or extends a file.
 func recordsMail(n *node) bool {
-	isLog := n.name == "dovecot.index.log" || n.name == "dovecot.map.index.log"
-	return isLog || n.parent.name == "storage" && strings.HasPrefix(n.name, "m.") || volume.IsMessage(n.parent.name, n.name)
+	isLog := n.name == maildir.IndexLogFile || n.name == maildir.MapLogFile
+	return isLog || maildir.IsMdboxFile(n.parent.name, n.name) || maildir.IsMessage(n.parent.name, n.name)
 }
 
 // hasAtSamePath reports whether the target has a file's contents under any inode number, as

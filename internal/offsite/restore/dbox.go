@@ -77,8 +77,8 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 	if d.box.Partial {
 		return d.byHand(errors.New("its indexes or its alternative storage are in another directory"))
 	}
-	folders := filepath.Join(d.box.Path, "mailboxes")
-	if !mountpoint.Within(folders, d.selected) && (!mountpoint.Within(d.selected, folders) || strings.Contains(d.selected, "/dbox-Mails")) {
+	folders := filepath.Join(d.box.Path, maildir.DboxFolders)
+	if !mountpoint.Within(folders, d.selected) && (!mountpoint.Within(d.selected, folders) || strings.Contains(d.selected, "/"+maildir.DboxMails)) {
 		return fmt.Errorf("%q is not a folder; give the account, or a directory in %q", d.selected, folders)
 	}
 	if d.Folder.IsSet() && d.Folder.Name() == "" {
@@ -150,13 +150,13 @@ func (d *dboxMerge) stage(ctx context.Context, rd *reader, temp string) error {
 }
 
 func (d *dboxMerge) pathOf(folder string) string {
-	return filepath.Join(d.box.Path, "mailboxes", maildir.EncodeName(folder))
+	return filepath.Join(d.box.Path, maildir.DboxFolders, maildir.EncodeName(folder))
 }
 
 // isUnindexed reports whether a live sdbox has the file of a missing message. After an import,
 // the next rebuild of the index would show the message twice.
 func (d *dboxMerge) isUnindexed(m doveadm.Row) bool {
-	path := filepath.Join(d.pathOf(m.Folder), "dbox-Mails", "u."+m.UID.String())
+	path := filepath.Join(d.pathOf(m.Folder), maildir.DboxMails, maildir.SdboxPrefix+m.UID.String())
 	old, err := os.Lstat(d.dir + strings.TrimPrefix(path, d.box.Path))
 	if err != nil {
 		return false

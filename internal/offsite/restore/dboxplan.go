@@ -56,7 +56,7 @@ func isTrashName(plain string) bool {
 }
 
 func (d *dboxMerge) mailsOf(folder string) string {
-	return filepath.Join(d.pathOf(folder), mailmerge.DboxMails)
+	return filepath.Join(d.pathOf(folder), maildir.DboxMails)
 }
 
 func (d *dboxMerge) hasFolder(plain string) bool {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/export"
@@ -18,7 +19,6 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 	"pillarbox/objstore/quota"
-	"pillarbox/objstore/volume"
 )
 
 // MergeTarget is live mail that gets its missing messages back.
@@ -121,7 +121,7 @@ func (m *merger) aboveAccounts(ctx context.Context, rd *reader, ino objstore.Ino
 			return nil
 		}
 		return export.Domain(ctx, rd.fs, ino, path)
-	case volume.IsMessage(filepath.Base(filepath.Dir(path)), filepath.Base(path)) && !m.created[filepath.Dir(path)]:
+	case maildir.IsMessagePath(path) && !m.created[filepath.Dir(path)]:
 		return errors.New("mail outside an account cannot be merged; restore the store into a new directory with --data")
 	case !m.AllFiles && !m.created[filepath.Dir(path)] && path != m.Mount.Path:
 		m.report.Other = append(m.report.Other, file)
