@@ -84,20 +84,21 @@ func TestQuotaCourier(t *testing.T) {
 	s, set := quotaSite(t, harness.Options{}), random(20)
 	home := s.account(t, "example.org", "a", vmailID)
 	fill(t, s, set)
-	// Courier replaces this file, because it is longer than 5,120 bytes.
+	// Courier replaces this file before a COPY, because it is longer than 5,120 bytes.
 	usage := write(t, home+"/Maildir/maildirsize", "100000000S\n"+strings.Repeat("1 1\n", 2000), 0o600)
 	ok(t, "chown", os.Chown(usage, vmailID, vmailID))
 	harness.Run(t, "quota", "set", home, "100KiB")
 	c := courier(t, s, home)
 	readAndFlag(t, c, imap.FlagFlagged, "INBOX.Trash")
-	_, err := c.GetQuotaRoot("INBOX").Wait()
-	ok(t, "GETQUOTAROOT", err)
+	if _, err := c.Copy(all(), "INBOX").Wait(); err == nil {
+		t.Fatal("COPY succeeded above the quota")
+	}
 	if now, err := os.ReadFile(usage); err != nil || len(now) > 5120 {
 		t.Errorf("maildirsize has %d bytes: %v", len(now), err)
 	}
 	expungeAll(t, c, "INBOX", len(set))
 	harness.Run(t, "quota", "set", "--files", "1", home)
-	err = appendMessage(c, set[0].Wire())
+	err := appendMessage(c, set[0].Wire())
 	t.Log("APPEND:", err)
 	if reply, is := errors.AsType[*imap.Error](err); !is || reply.Type != imap.StatusResponseTypeNo {
 		t.Errorf("APPEND: %v, want NO", err)
