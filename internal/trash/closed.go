@@ -39,7 +39,8 @@ func (p *plan) planClosed() {
 	visit := func(d *directory, dbox bool) {
 		var top *directory
 		for ; d != p.tree.top.parent && d.removed(); d = d.parent {
-			if isClosed(d.path) || dbox && !isDboxSubfolder(d.path) && !exists(d.path, ".") {
+			needed := dbox && !isDboxSubfolder(d.path) && !exists(d.path, ".")
+			if needed || isClosed(d.path) {
 				top = d
 			}
 		}

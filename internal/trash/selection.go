@@ -48,7 +48,8 @@ func (f *file) within(path string) bool { return f.path() == path || f.dir.withi
 // selected returns the entries of the trash that the options ask for.
 func (r *restore) selected(t *tree) (files []*file, dirs []*directory) {
 	for _, f := range t.files {
-		excluded := f.isControl() || r.To.IsSet() && !f.isMessage() && !f.holdsMail() || r.Shallow && f.item().Folder != r.Path
+		staysBehind := r.To.IsSet() && !f.isMessage() && !f.holdsMail()
+		excluded := f.isControl() || staysBehind || r.Shallow && f.item().Folder != r.Path
 		if !excluded && r.includes(f.Deleted) && f.within(r.Path) {
 			files = append(files, f)
 		}

@@ -72,7 +72,10 @@ func (a *account) checkLayout(context.Context) error {
 
 // confirm counts the messages that Dovecot cannot read as failed, including those of an earlier rescue.
 func (a *account) confirm(ctx context.Context) error {
-	if a.opt.Mount == "" || a.opt.DryRun || len(a.delivered)+len(a.copied) == 0 {
+	if a.opt.DryRun || len(a.delivered)+len(a.copied) == 0 {
+		return nil
+	} else if a.opt.Mount == "" {
+		a.note(&a.report.Notes, "no mail server has confirmed the delivered mail; in a cluster, --mount asks Dovecot")
 		return nil
 	}
 	var files []string
