@@ -148,7 +148,7 @@ func (r *raw) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	a, err := r.fs.GetAttr(ctx, objstore.Ino(in.NodeId))
 	if err != nil {
 		r.dotlocks.StatFailed(in.Pid, objstore.Ino(in.NodeId), err)
-		return r.status("getattr", &in.InHeader, err)
+		return r.status(opGetAttr, &in.InHeader, err)
 	}
 	if lostgroup.Closed(a) && in.Uid != 0 {
 		return fuse.EAGAIN // as in Lookup, which may not have read the attributes
@@ -183,7 +183,7 @@ func (r *raw) setAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if _, ok := in.GetSize(); ok {
 		var err error
 		if ctx, err = r.guardData(in.Pid, objstore.Ino(in.NodeId)); err != nil {
-			return r.status("setattr", &in.InHeader, err)
+			return r.status(opSetAttr, &in.InHeader, err)
 		}
 	}
 	if fh, ok := in.GetFh(); ok {
@@ -193,7 +193,7 @@ func (r *raw) setAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 		}
 		var err error
 		if ctx, err = h.Pin(ctx); err != nil {
-			return r.status("setattr", &in.InHeader, err)
+			return r.status(opSetAttr, &in.InHeader, err)
 		}
 		h.beginWrite()
 		defer h.endWrite()
@@ -232,7 +232,7 @@ func (r *raw) setAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 		return r.fs.SetAttr(ctx, c, drop, cachefs.Caller{Uid: in.Caller.Uid, Gid: in.Caller.Gid})
 	})
 	if err != nil {
-		return r.status("setattr", &in.InHeader, err)
+		return r.status(opSetAttr, &in.InHeader, err)
 	}
 	fillAttr(&a, &out.Attr)
 	out.SetTimeout(r.attrTimeout(l, &a, before.unchanged()))
@@ -243,7 +243,7 @@ func (r *raw) setAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 func (r *raw) StatFs(_ <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
 	st, err := r.fs.StatFSAt(r.ctx, objstore.Ino(in.NodeId))
 	if err != nil {
-		return r.status("statfs", in, err)
+		return r.status(opStatFs, in, err)
 	}
 	*out = fuse.StatfsOut{
 		Bsize: blockSize, Frsize: blockSize, NameLen: objstore.MaxName,

@@ -15,7 +15,7 @@ const createAttempts = 16
 // host may have created it since.
 func (r *raw) createOrOpen(in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	for range createAttempts {
-		if st := r.create("create", in, name, out); st != fuse.Status(unix.EEXIST) {
+		if st := r.create(opCreate, in, name, out); st != fuse.Status(unix.EEXIST) {
 			return st
 		}
 		a, err := r.fs.Lookup(r.ctx, objstore.Ino(in.NodeId), name)
@@ -23,7 +23,7 @@ func (r *raw) createOrOpen(in *fuse.CreateIn, name string, out *fuse.CreateOut) 
 		case objstore.Gone(err):
 			continue
 		case err != nil:
-			return r.status("create", &in.InHeader, err)
+			return r.status(opCreate, &in.InHeader, err)
 		case !isOwnFile(&a, in.Uid):
 			return statusStale // the kernel looks the name up again, and checks its type and permissions
 		}
@@ -59,7 +59,7 @@ func (r *raw) openExisting(in *fuse.CreateIn, ino objstore.Ino, out *fuse.Create
 	})
 	if err != nil {
 		r.Release(nil, &fuse.ReleaseIn{InHeader: header, Fh: out.Fh, Flags: in.Flags})
-		return r.fenceStatus("create", &header, err)
+		return r.fenceStatus(opCreate, &header, err)
 	}
 	r.fillEntry(lent{}, &a, false, &out.EntryOut)
 	return fuse.OK

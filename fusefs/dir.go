@@ -50,7 +50,7 @@ func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *
 	}
 	if err != nil {
 		r.dotlocks.StatFailed(in.Pid, dir, err)
-		return r.status("lookup", in, err)
+		return r.status(opLookup, in, err)
 	}
 	closed := lostgroup.Closed(a)
 	if closed && in.Uid != 0 {
@@ -68,20 +68,20 @@ func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *
 
 // Mknod implements fuse.RawFileSystem.
 func (r *raw) Mknod(_ <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
-	return r.make("mknod", &in.InHeader, objstore.Create{Name: name, Mode: in.Mode, Rdev: in.Rdev}, out)
+	return r.make(opMknod, &in.InHeader, objstore.Create{Name: name, Mode: in.Mode, Rdev: in.Rdev}, out)
 }
 
 // Mkdir implements fuse.RawFileSystem.
 func (r *raw) Mkdir(_ <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
-	return r.make("mkdir", &in.InHeader, objstore.Create{Name: name, Mode: objstore.ModeDir | in.Mode&0o7777}, out)
+	return r.make(opMkdir, &in.InHeader, objstore.Create{Name: name, Mode: objstore.ModeDir | in.Mode&0o7777}, out)
 }
 
 // Symlink implements fuse.RawFileSystem.
 func (r *raw) Symlink(_ <-chan struct{}, in *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
-	return r.make("symlink", in, objstore.Create{Name: name, Mode: objstore.ModeSymlink | 0o777, Target: target}, out)
+	return r.make(opSymlink, in, objstore.Create{Name: name, Mode: objstore.ModeSymlink | 0o777, Target: target}, out)
 }
 
-func (r *raw) make(op string, in *fuse.InHeader, c objstore.Create, out *fuse.EntryOut) fuse.Status {
+func (r *raw) make(op op, in *fuse.InHeader, c objstore.Create, out *fuse.EntryOut) fuse.Status {
 	if ev := r.events.repeated(in); ev != nil {
 		return r.createAgain(ev, out)
 	}
@@ -100,7 +100,7 @@ func (r *raw) make(op string, in *fuse.InHeader, c objstore.Create, out *fuse.En
 // Readlink implements fuse.RawFileSystem.
 func (r *raw) Readlink(_ <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Status) {
 	s, err := r.fs.Readlink(r.ctx, objstore.Ino(in.NodeId))
-	return []byte(s), r.status("readlink", in, err)
+	return []byte(s), r.status(opReadlink, in, err)
 }
 
 // Link implements fuse.RawFileSystem.
@@ -110,7 +110,7 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 	if c.Ino.Volume() != c.Parent.Volume() {
 		copied, err := r.copyForLink(c)
 		if err != nil {
-			return r.status("link", &in.InHeader, err)
+			return r.status(opLink, &in.InHeader, err)
 		}
 		defer copied.Release()
 		c.Ino = copied.Ino()
@@ -127,7 +127,7 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 		}
 	}
 	if err != nil {
-		return r.status("link", &in.InHeader, err)
+		return r.status(opLink, &in.InHeader, err)
 	}
 	r.fillEntry(l, &a, true, out)
 	return fuse.OK
@@ -147,9 +147,9 @@ func (r *raw) Unlink(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Sta
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	ctx, err := r.guardName(in.Pid, objstore.Ino(in.NodeId), name)
 	if err != nil {
-		return r.status("unlink", in, err)
+		return r.status(opUnlink, in, err)
 	}
-	return r.status("unlink", in, r.dotlocks.Remove(ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
+	return r.status(opUnlink, in, r.dotlocks.Remove(ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
 }
 
 // Rmdir implements fuse.RawFileSystem.
@@ -158,7 +158,7 @@ func (r *raw) Rmdir(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Stat
 		return fuse.OK
 	}
 	defer r.dirs.change(in.NodeId, in.NodeId)()
-	return r.status("rmdir", in, r.fs.Remove(r.ctx, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name, Dir: true}))
+	return r.status(opRmdir, in, r.fs.Remove(r.ctx, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name, Dir: true}))
 }
 
 // Rename implements fuse.RawFileSystem.
@@ -188,9 +188,9 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 	ctx, err := r.guardName(in.Pid, objstore.Ino(in.Newdir), newName)
 	if err != nil {
 		r.dotlocks.RenameRefused(in.Pid, dotlock.Name{Dir: objstore.Ino(in.NodeId), Name: oldName})
-		return r.fenceStatus("rename", &in.InHeader, err)
+		return r.fenceStatus(opRename, &in.InHeader, err)
 	}
-	return r.fenceStatus("rename", &in.InHeader, r.dotlocks.Rename(withCopySync(ctx, in.Pid), in.Pid, objstore.Rename{
+	return r.fenceStatus(opRename, &in.InHeader, r.dotlocks.Rename(withCopySync(ctx, in.Pid), in.Pid, objstore.Rename{
 		OldParent: objstore.Ino(in.NodeId), OldName: oldName,
 		NewParent: objstore.Ino(in.Newdir), NewName: newName,
 		NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0,
@@ -236,7 +236,7 @@ func (r *raw) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if errors.Is(err, cachefs.ErrLost) {
 		r.lossReports.add(in.Pid, dir.Volume(), known+1)
 	}
-	return r.status("fsyncdir", &in.InHeader, err)
+	return r.status(opFsyncDir, &in.InHeader, err)
 }
 
 // A listing's offsets are the entries' cookies; these two come before them all.
@@ -258,7 +258,7 @@ func (r *raw) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList
 	err := r.list(ctx, in, out, entryGuess, false, func(e *objstore.DirEntry) bool {
 		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie})
 	})
-	return r.status("readdir", &in.InHeader, err)
+	return r.status(opReadDir, &in.InHeader, err)
 }
 
 // ReadDirPlus implements fuse.RawFileSystem.
@@ -275,7 +275,7 @@ func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 		}
 		return reply != nil
 	})
-	return r.status("readdirplus", &in.InHeader, err)
+	return r.status(opReadDirPlus, &in.InHeader, err)
 }
 
 // list feeds add with the entries behind the request's offset until the reply is full.
@@ -334,7 +334,7 @@ func (r *raw) lookupDot(in *fuse.InHeader, name string, out *fuse.EntryOut) fuse
 		a, err = r.fs.GetAttr(ctx, a.Parent)
 	}
 	if err != nil {
-		return r.status("lookup", in, err)
+		return r.status(opLookup, in, err)
 	}
 	if a.Nlink == 0 {
 		return fuse.Status(unix.ESTALE)

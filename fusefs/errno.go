@@ -68,7 +68,7 @@ func (a *awayLog) tell(k objstore.Kind, now time.Time) (silent int, tell bool) {
 // status turns an error into what the kernel is told. What ends as EIO, or as EAGAIN or ESTALE in
 // its place, is logged with the operation and the inode, for the kernel's answer says
 // nothing. An outage can also end the caller; see endSession.
-func (r *raw) status(op string, in *fuse.InHeader, err error) fuse.Status {
+func (r *raw) status(op op, in *fuse.InHeader, err error) fuse.Status {
 	if err == nil {
 		return fuse.OK
 	}
@@ -83,37 +83,19 @@ func (r *raw) status(op string, in *fuse.InHeader, err error) fuse.Status {
 		errno = syscall.ENOLCK
 	}
 	outage := k == objstore.Unavailable || k == objstore.Fenced || errors.Is(err, cachefs.ErrLost)
-	later := outage || k == objstore.NoKey && !errors.Is(err, objstore.ErrKeyDestroyed)
+	keyMissing := k == objstore.NoKey && !errors.Is(err, objstore.ErrKeyDestroyed)
 	if errno == syscall.EIO {
 		if silent, tell := r.away.tell(k, time.Now()); tell {
-			r.log.Error("input/output error", "op", op, "inode", objstore.Ino(in.NodeId).String(), "err", err, "suppressed", silent)
+			r.log.Error("input/output error", "op", opNames[op], "inode", objstore.Ino(in.NodeId).String(), "err", err, "suppressed", silent)
 		}
 	}
-	if k == objstore.Unavailable {
-		r.endSession(op, in)
+	rule := outageRules[op]
+	if k == objstore.Unavailable && !rule.sparesSession {
+		r.endSession(in)
 	}
-	if later {
-		// Postfix returns a message to its sender when it cannot be written for EIO, and keeps it
-		// for later at EAGAIN or ESTALE. Where data are written programs take EAGAIN for a
-		// descriptor that does not block. Postfix judges by the last errno, so every request of a
-		// delivery counts, including path lookup and the ftruncate after a failure.
-		switch op {
-		case "fsync", "flush", "fsyncdir", "lookup", "getattr", "setattr", "getxattr", "readlink",
-			"create", "tmpfile", "mkdir", "link", "rename", "unlink":
-			errno = syscall.EAGAIN
-		case "write":
-			errno = syscall.ESTALE
-		}
-	}
-	if outage {
-		// A delivery to an mbox also opens and locks. Reads keep EIO, because Dovecot takes
-		// ESTALE for a deleted file.
-		switch op {
-		case "open", "mknod", "symlink", "rmdir":
-			errno = syscall.EAGAIN
-		case "setlk", "getlk", "fallocate", "copy_file_range": // EAGAIN would mean that the file is locked
-			errno = syscall.ESTALE
-		}
+	temporary := outage || keyMissing && rule.awaitsKey
+	if temporary && rule.defersMail() {
+		errno = rule.errno
 	}
 	return fuse.Status(errno)
 }

@@ -20,43 +20,43 @@ func TestStatus(t *testing.T) {
 	away := fmt.Errorf("no answer: %w", objstore.Unavailable)
 	lost := fmt.Errorf("inode 7: %w: %w", cachefs.ErrLost, objstore.Fenced)
 	for _, c := range []struct {
-		op   string
+		op   op
 		err  error
 		want syscall.Errno
 	}{
-		{"fsync", nil, 0},
-		{"lookup", objstore.NotFound, syscall.ENOENT},
-		{"lseek", cachefs.ErrNoData, syscall.ENXIO},
-		{"read", away, syscall.EIO},
-		{"link", away, syscall.EAGAIN},
-		{"lookup", away, syscall.EAGAIN},
-		{"create", away, syscall.EAGAIN},
-		{"create", objstore.Fenced, syscall.EAGAIN},
-		{"lookup", objstore.Fenced, syscall.EAGAIN},
-		{"getattr", objstore.Fenced, syscall.EAGAIN},
-		{"setattr", away, syscall.EAGAIN},
-		{"setlk", away, syscall.ESTALE}, // EAGAIN would mean that the file is locked
-		{"fsync", objstore.NoKey, syscall.EAGAIN},
-		{"read", objstore.NoKey, syscall.EACCES},
-		{"fsync", objstore.ErrKeyDestroyed, syscall.EACCES},
-		{"write", away, syscall.ESTALE},
-		{"flush", away, syscall.EAGAIN},
-		{"fsync", away, syscall.EAGAIN},
-		{"read", lost, syscall.EIO},
-		{"write", lost, syscall.ESTALE},
-		{"flush", lost, syscall.EAGAIN},
-		{"fsyncdir", lost, syscall.EAGAIN},
-		{"write", objstore.Fenced, syscall.ESTALE}, // it had locks
-		{"fsync", objstore.Fenced, syscall.EAGAIN},
-		{"fsyncdir", objstore.Fenced, syscall.EAGAIN},
-		{"flush", objstore.Fenced, syscall.EAGAIN},
-		{"setattr", objstore.Fenced, syscall.EAGAIN},
-		{"open", objstore.Fenced, syscall.EAGAIN},
-		{"setlk", objstore.Fenced, syscall.ESTALE},
-		{"write", errors.New("unheard of"), syscall.EIO},
+		{opFsync, nil, 0},
+		{opLookup, objstore.NotFound, syscall.ENOENT},
+		{opLseek, cachefs.ErrNoData, syscall.ENXIO},
+		{opRead, away, syscall.EIO},
+		{opLink, away, syscall.EAGAIN},
+		{opLookup, away, syscall.EAGAIN},
+		{opCreate, away, syscall.EAGAIN},
+		{opCreate, objstore.Fenced, syscall.EAGAIN},
+		{opLookup, objstore.Fenced, syscall.EAGAIN},
+		{opGetAttr, objstore.Fenced, syscall.EAGAIN},
+		{opSetAttr, away, syscall.EAGAIN},
+		{opSetLk, away, syscall.ESTALE}, // EAGAIN would mean that the file is locked
+		{opFsync, objstore.NoKey, syscall.EAGAIN},
+		{opRead, objstore.NoKey, syscall.EACCES},
+		{opFsync, objstore.ErrKeyDestroyed, syscall.EACCES},
+		{opWrite, away, syscall.ESTALE},
+		{opFlush, away, syscall.EAGAIN},
+		{opFsync, away, syscall.EAGAIN},
+		{opRead, lost, syscall.EIO},
+		{opWrite, lost, syscall.ESTALE},
+		{opFlush, lost, syscall.EAGAIN},
+		{opFsyncDir, lost, syscall.EAGAIN},
+		{opWrite, objstore.Fenced, syscall.ESTALE}, // it had locks
+		{opFsync, objstore.Fenced, syscall.EAGAIN},
+		{opFsyncDir, objstore.Fenced, syscall.EAGAIN},
+		{opFlush, objstore.Fenced, syscall.EAGAIN},
+		{opSetAttr, objstore.Fenced, syscall.EAGAIN},
+		{opOpen, objstore.Fenced, syscall.EAGAIN},
+		{opSetLk, objstore.Fenced, syscall.ESTALE},
+		{opWrite, errors.New("unheard of"), syscall.EIO},
 	} {
 		if st := r.status(c.op, &fuse.InHeader{NodeId: 7}, c.err); st != fuse.Status(c.want) {
-			t.Errorf("%s, %v: %v, not %v", c.op, c.err, st, c.want)
+			t.Errorf("%s, %v: %v, not %v", opNames[c.op], c.err, st, c.want)
 		}
 	}
 }

@@ -182,7 +182,7 @@ func (r *raw) guardData(thread uint32, ino objstore.Ino) (context.Context, error
 }
 
 // fenceStatus is status, and kicks a caller that has lost a lock or a change.
-func (r *raw) fenceStatus(op string, in *fuse.InHeader, err error) fuse.Status {
+func (r *raw) fenceStatus(op op, in *fuse.InHeader, err error) fuse.Status {
 	if errors.Is(err, objstore.Fenced) || errors.Is(err, cachefs.ErrLost) {
 		r.kick(in)
 	}
@@ -192,11 +192,7 @@ func (r *raw) fenceStatus(op string, in *fuse.InHeader, err error) fuse.Status {
 // endSession kicks a Dovecot session whose request has failed in an outage, if it has an index of
 // that account open. After a failed refresh of its folder, the session would acknowledge STORE and
 // MOVE without executing them.
-func (r *raw) endSession(op string, in *fuse.InHeader) {
-	switch op {
-	case "read", "write", "fsync", "flush":
-		return // perhaps only a message's data pool is unavailable, and Dovecot reports that
-	}
+func (r *raw) endSession(in *fuse.InHeader) {
 	if r.fences.uses(in.Pid, objstore.Ino(in.NodeId).Volume()) && kick.IsSession(in.Pid) {
 		r.kick(in)
 	}
@@ -251,7 +247,7 @@ func (r *raw) guardStat(in *fuse.GetAttrIn) fuse.Status {
 	}
 	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 { // a read or a seek has reached the end
 		if h := r.handles.find(in.Fh()); h != nil && h.unusable() {
-			return r.fenceStatus("read", &in.InHeader, objstore.Fenced)
+			return r.fenceStatus(opRead, &in.InHeader, objstore.Fenced)
 		}
 		return fuse.OK
 	}
@@ -259,5 +255,5 @@ func (r *raw) guardStat(in *fuse.GetAttrIn) fuse.Status {
 	if err == nil || restart.SyscallOf(in.Pid).Kind != restart.Other { // such as the permission check of an open
 		return fuse.OK
 	}
-	return r.fenceStatus("getattr", &in.InHeader, err)
+	return r.fenceStatus(opGetAttr, &in.InHeader, err)
 }

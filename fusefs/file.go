@@ -29,7 +29,7 @@ func (r *raw) openFlags(flags uint32, h *cachefs.Handle) (out uint32) {
 func (r *raw) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	h, err := r.fs.Open(r.ctx, objstore.Ino(in.NodeId))
 	if err != nil {
-		return r.status("open", &in.InHeader, err)
+		return r.status(opOpen, &in.InHeader, err)
 	}
 	r.writers.opened(in.Flags)
 	return r.opened(h, in.Pid, in.Flags, out)
@@ -60,15 +60,15 @@ func (r *raw) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fus
 	if in.Flags&unix.O_EXCL == 0 {
 		return r.createOrOpen(in, name, out)
 	}
-	return r.create("create", in, name, out)
+	return r.create(opCreate, in, name, out)
 }
 
 // Tmpfile implements fuse.RawFileSystem.
 func (r *raw) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
-	return r.create("tmpfile", in, "", out)
+	return r.create(opTmpfile, in, "", out)
 }
 
-func (r *raw) create(op string, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
+func (r *raw) create(op op, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	// Dovecot would leave a lock file behind that it cannot write, and others would wait two minutes for it.
 	if err := r.kicked.Check(in.Pid, objstore.Ino(in.NodeId).Volume()); err != nil {
 		return r.status(op, &in.InHeader, err)
@@ -106,7 +106,7 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 		n, err = r.readFenced(in, buf, err)
 	}
 	if err != nil {
-		return nil, r.status("read", &in.InHeader, err)
+		return nil, r.status(opRead, &in.InHeader, err)
 	}
 	if n < len(buf) { // the kernel takes this for the end of the file
 		h.file.size.endsAt(in.Offset + uint64(n))
@@ -138,7 +138,7 @@ func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	defer h.endWrite()
 	ctx, err := r.guardData(in.Pid, h.Ino())
 	if err != nil {
-		return 0, r.fenceStatus("write", &in.InHeader, err)
+		return 0, r.fenceStatus(opWrite, &in.InHeader, err)
 	}
 	at, err := h.Place(ctx, data, in.Offset, cachefs.WriteOptions{
 		Append:    in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
@@ -146,7 +146,7 @@ func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 		By:        cachefs.Caller{Uid: in.Uid, Gid: in.Gid},
 	})
 	if err != nil {
-		return 0, r.fenceStatus("write", &in.InHeader, err)
+		return 0, r.fenceStatus(opWrite, &in.InHeader, err)
 	}
 	r.wrote(h, in, at)
 	return uint32(len(data)), fuse.OK
@@ -177,7 +177,7 @@ func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	if err != nil {
 		r.closeFailed(&in.InHeader)
 	}
-	return r.status("flush", &in.InHeader, err)
+	return r.status(opFlush, &in.InHeader, err)
 }
 
 // Fsync implements fuse.RawFileSystem.
@@ -186,7 +186,7 @@ func (r *raw) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if h == nil {
 		return st
 	}
-	return r.fenceStatus("fsync", &in.InHeader, r.syncFile(in.Pid, h))
+	return r.fenceStatus(opFsync, &in.InHeader, r.syncFile(in.Pid, h))
 }
 
 // Release implements fuse.RawFileSystem.
@@ -211,7 +211,7 @@ func (r *raw) Lseek(_ <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut) fus
 	}
 	off, err := h.Seek(r.ctx, in.Offset, in.Whence == unix.SEEK_HOLE)
 	out.Offset = off
-	return r.status("lseek", &in.InHeader, err)
+	return r.status(opLseek, &in.InHeader, err)
 }
 
 // CopyFileRange implements fuse.RawFileSystem.
@@ -228,10 +228,10 @@ func (r *raw) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32
 	defer dst.endWrite()
 	ctx, err := r.guardData(in.Pid, dst.Ino())
 	if err != nil {
-		return 0, r.status("copy_file_range", &in.InHeader, err)
+		return 0, r.status(opCopy, &in.InHeader, err)
 	}
 	n, err := src.CopyRange(ctx, dst.Handle, in.OffIn, in.OffOut, in.Len)
-	return uint32(n), r.status("copy_file_range", &in.InHeader, err)
+	return uint32(n), r.status(opCopy, &in.InHeader, err)
 }
 
 // Fallocate implements fuse.RawFileSystem.
@@ -259,7 +259,7 @@ func (r *raw) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	}
 	ctx, err := r.guardData(in.Pid, h.Ino())
 	if err != nil {
-		return r.status("fallocate", &in.InHeader, err)
+		return r.status(opFallocate, &in.InHeader, err)
 	}
-	return r.status("fallocate", &in.InHeader, h.Allocate(ctx, in.Offset, in.Length, mode))
+	return r.status(opFallocate, &in.InHeader, h.Allocate(ctx, in.Offset, in.Length, mode))
 }

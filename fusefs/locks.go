@@ -157,7 +157,7 @@ func (r *raw) GetLk(_ <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Stat
 	}
 	a, err := h.Lock(r.ctx, lockRequest(locks.Test, in))
 	if err != nil {
-		return r.status("getlk", &in.InHeader, err)
+		return r.status(opGetLk, &in.InHeader, err)
 	}
 	out.Lk = in.Lk
 	out.Lk.Typ = syscall.F_UNLCK
@@ -210,7 +210,7 @@ func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in
 	case errors.Is(err, context.Canceled):
 		return fuse.EINTR
 	case err != nil:
-		return r.fenceStatus("setlk", &in.InHeader, err)
+		return r.fenceStatus(opSetLk, &in.InHeader, err)
 	case !a.Granted:
 		return fuse.EAGAIN
 	}
@@ -238,7 +238,7 @@ func (r *raw) unlock(h *handle, o locks.Owner) error {
 func (r *raw) unlockFailed(in *fuse.FlushIn) {
 	owner := locks.Owner{ID: in.LockOwner}
 	if h := r.handles.find(in.Fh); h != nil && h.Locked() {
-		r.status("flush", &in.InHeader, r.unlock(h, owner))
+		r.status(opFlush, &in.InHeader, r.unlock(h, owner))
 	}
 	r.owners.flushed(in.NodeId, owner)
 }
@@ -252,7 +252,7 @@ func (r *raw) freeLocks(in *fuse.ReleaseIn, h *handle) {
 	}
 	for _, o := range owners {
 		if err := r.unlock(h, o); err != nil {
-			r.status("release", &in.InHeader, err)
+			r.status(opRelease, &in.InHeader, err)
 		}
 	}
 }

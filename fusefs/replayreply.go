@@ -129,7 +129,7 @@ func (r *raw) setAttrAgain(rp *replay, in *fuse.SetAttrIn, out *fuse.AttrOut) fu
 		var err error
 		a, err = r.forceReply(&in.InHeader, ino, false, func() (objstore.Attr, error) { return r.fs.GetAttr(objstore.WithPeek(r.ctx), ino) })
 		if err != nil {
-			return r.status("getattr", &in.InHeader, err)
+			return r.status(opGetAttr, &in.InHeader, err)
 		}
 	} else if !known {
 		return statusStale

@@ -80,7 +80,7 @@ func (r restarting) read(o op, in *fuse.InHeader, k restart.Key, isFile *atomic.
 				before[i] = a
 			case !objstore.Gone(err):
 				r.dotlocks.StatFailed(in.Pid, objstore.Ino(n.Dir), err)
-				return before, r.meter.done(o, in, began, r.status(opNames[o], in, err))
+				return before, r.meter.done(o, in, began, r.status(o, in, err))
 			}
 		}
 		isFile.Store(!before[0].IsDir())

@@ -25,7 +25,7 @@ func xattrName(name string) fuse.Status {
 }
 
 // xattrStatus is status with the errno that attributes use for "too big".
-func (r *raw) xattrStatus(op string, in *fuse.InHeader, err error) fuse.Status {
+func (r *raw) xattrStatus(op op, in *fuse.InHeader, err error) fuse.Status {
 	if errors.Is(err, objstore.TooBig) {
 		return fuse.Status(syscall.E2BIG)
 	}
@@ -39,7 +39,7 @@ func (r *raw) GetXAttr(_ <-chan struct{}, in *fuse.InHeader, name string, dest [
 	}
 	v, err := r.fs.GetXattr(r.ctx, objstore.Ino(in.NodeId), name)
 	if err != nil {
-		return 0, r.status("getxattr", in, err)
+		return 0, r.status(opGetXattr, in, err)
 	}
 	return reply(dest, v)
 }
@@ -49,7 +49,7 @@ func (r *raw) GetXAttr(_ <-chan struct{}, in *fuse.InHeader, name string, dest [
 func (r *raw) ListXAttr(_ <-chan struct{}, in *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
 	names, err := r.fs.ListXattr(r.ctx, objstore.Ino(in.NodeId))
 	if err != nil {
-		return 0, r.xattrStatus("listxattr", in, err)
+		return 0, r.xattrStatus(opListXattr, in, err)
 	}
 	var v []byte
 	for _, n := range names {
@@ -74,7 +74,7 @@ func (r *raw) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name string, data
 	if s := xattrName(name); !s.Ok() {
 		return s
 	}
-	return r.xattrStatus("setxattr", &in.InHeader, r.fs.SetXattr(r.ctx, objstore.SetXattr{
+	return r.xattrStatus(opSetXattr, &in.InHeader, r.fs.SetXattr(r.ctx, objstore.SetXattr{
 		Ino: objstore.Ino(in.NodeId), Name: name, Value: slices.Clone(data),
 		CreateOnly: in.Flags&createOnly != 0, ReplaceOnly: in.Flags&replaceOnly != 0,
 	}))
@@ -85,5 +85,5 @@ func (r *raw) RemoveXAttr(_ <-chan struct{}, in *fuse.InHeader, name string) fus
 	if s := xattrName(name); !s.Ok() {
 		return s
 	}
-	return r.status("removexattr", in, r.fs.RemoveXattr(r.ctx, objstore.RemoveXattr{Ino: objstore.Ino(in.NodeId), Name: name}))
+	return r.status(opRemoveXattr, in, r.fs.RemoveXattr(r.ctx, objstore.RemoveXattr{Ino: objstore.Ino(in.NodeId), Name: name}))
 }
