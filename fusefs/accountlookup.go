@@ -28,7 +28,7 @@ func (r restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out 
 	defer cancel()
 	thread := in.Pid
 	defer time.AfterFunc(limit, func() {
-		if !restart.RepeatsLookups(thread) {
+		if !r.callers.RepeatsLookups(thread) {
 			return
 		}
 		if stalled || r.isAccount(ctx, at) && r.isLocked(at.Dir) {

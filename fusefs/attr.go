@@ -1,14 +1,14 @@
 package fusefs
 
 import (
+	"context"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
-	"pillarbox/fusefs/internal/dotlock"
-	"pillarbox/fusefs/internal/kick"
+	"pillarbox/internal/core/fence/dotlock"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 )
@@ -51,7 +51,7 @@ func (r *raw) fillEntry(l lent, a *objstore.Attr, keep bool, out *fuse.EntryOut)
 		r.shown.add(l.name, r.dirTimeout)
 		out.SetEntryTimeout(r.keep(l, l.vol, func(*keptVolume) {}))
 	} else if dotlock.IsLock(l.name.name, a) {
-		if r.dotlocks.Holds(a.Ino) { // only a lookup notices that a lock is stale
+		if r.guard.HoldsLockFile(a.Ino) { // only a lookup notices that a lock is stale
 			out.SetEntryTimeout(min(r.keepsName(l), lentTimeout))
 		}
 	} else {
@@ -63,7 +63,7 @@ func (r *raw) fillEntry(l lent, a *objstore.Attr, keep bool, out *fuse.EntryOut)
 func (r *raw) attrTimeout(l lent, a *objstore.Attr, keep bool) time.Duration {
 	r.events.accessed(a.Ino)
 	switch {
-	case r.fences.covers(a.Ino): // guardStat must see every call
+	case r.guard.Covers(a.Ino): // guardStat must see every call
 		return 0
 	case !a.IsDir():
 		return r.keeps(l, a.Ino)
@@ -129,7 +129,7 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 	}
 	// A read or a seek has sent the request, and programs take EAGAIN for "no data yet". Postfix
 	// seeks in an mbox, and bounces mail at EIO. Dovecot takes ESTALE for a deleted file.
-	if h := r.handles.find(in.Fh()); h != nil && h.record.has(flagWritable) && !kick.IsDovecot(in.Pid) {
+	if h := r.handles.find(in.Fh()); h != nil && h.record.has(flagWritable) && !r.callers.Identify(in.Pid).IsDovecot() {
 		return statusStale
 	}
 	return fuse.EIO
@@ -147,7 +147,7 @@ func (r *raw) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	ctx, l := r.beginRead(&in.InHeader, "")
 	a, err := r.fs.GetAttr(ctx, objstore.Ino(in.NodeId))
 	if err != nil {
-		r.dotlocks.StatFailed(in.Pid, objstore.Ino(in.NodeId), err)
+		r.guard.StatFailed(in.Pid, objstore.Ino(in.NodeId), err)
 		return r.status(opGetAttr, &in.InHeader, err)
 	}
 	if lostgroup.Closed(a) && in.Uid != 0 {
@@ -165,35 +165,53 @@ func (r *raw) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	return fuse.OK
 }
 
+// guardStat refuses the GETATTR of a fenced process.
+func (r *raw) guardStat(in *fuse.GetAttrIn) fuse.Status {
+	ino := objstore.Ino(in.NodeId)
+	if !r.guard.Covers(ino) {
+		return fuse.OK
+	}
+	if in.Flags()&fuse.FUSE_GETATTR_FH == 0 {
+		return r.status(opGetAttr, &in.InHeader, r.guard.CheckStat(in.Pid, ino))
+	}
+	if h := r.handles.find(in.Fh()); h != nil {
+		return r.status(opRead, &in.InHeader, r.guard.CheckSize(in.Pid, &h.File))
+	}
+	return fuse.OK
+}
+
 // SetAttr implements fuse.RawFileSystem.
 func (r *raw) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if ev := r.events.repeated(&in.InHeader); ev != nil {
 		return r.setAttrAgain(ev, in, out)
 	}
-	st := r.setAttr(in, out)
+	st := fuse.OK
+	var h *handle
+	if fh, ok := in.GetFh(); ok {
+		h, st = r.handles.get(fh, unix.EAGAIN)
+	}
+	set := func(ctx context.Context) error { return r.setAttr(ctx, h, in, out) }
+	_, truncates := in.GetSize()
+	switch {
+	case !st.Ok():
+	case truncates:
+		st = r.status(opSetAttr, &in.InHeader, r.guard.ChangeData(r.ctx, in.Pid, objstore.Ino(in.NodeId), set))
+	default:
+		st = r.status(opSetAttr, &in.InHeader, set(r.ctx))
+	}
 	// Dovecot truncates its log after any failed append, also in an outage or after a worker crash.
-	if _, truncates := in.GetSize(); truncates && st == fuse.EAGAIN {
-		r.kick(&in.InHeader)
+	if truncates && st == fuse.EAGAIN {
+		r.guard.Kick(in.Pid, volumeOf(&in.InHeader))
 	}
 	return st
 }
 
-func (r *raw) setAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	ctx := r.ctx
-	if _, ok := in.GetSize(); ok {
-		var err error
-		if ctx, err = r.guardData(in.Pid, objstore.Ino(in.NodeId)); err != nil {
-			return r.status(opSetAttr, &in.InHeader, err)
-		}
-	}
-	if fh, ok := in.GetFh(); ok {
-		h, st := r.handles.get(fh, unix.EAGAIN)
-		if h == nil {
-			return st
-		}
+// setAttr takes a nil handle for a call by name.
+func (r *raw) setAttr(ctx context.Context, h *handle, in *fuse.SetAttrIn, out *fuse.AttrOut) error {
+	if h != nil {
 		var err error
 		if ctx, err = h.Pin(ctx); err != nil {
-			return r.status(opSetAttr, &in.InHeader, err)
+			return err
 		}
 		h.beginWrite()
 		defer h.endWrite()
@@ -232,11 +250,11 @@ func (r *raw) setAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 		return r.fs.SetAttr(ctx, c, drop, cachefs.Caller{Uid: in.Caller.Uid, Gid: in.Caller.Gid})
 	})
 	if err != nil {
-		return r.status(opSetAttr, &in.InHeader, err)
+		return err
 	}
 	fillAttr(&a, &out.Attr)
 	out.SetTimeout(r.attrTimeout(l, &a, before.unchanged()))
-	return fuse.OK
+	return nil
 }
 
 // StatFs implements fuse.RawFileSystem.

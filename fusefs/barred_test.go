@@ -1,15 +1,13 @@
 package fusefs
 
 import (
-	"log/slog"
-	"os"
 	"os/exec"
 	"testing"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"pillarbox/objstore"
-	"pillarbox/test/harness"
+	"pillarbox/internal/core/caller"
+	"pillarbox/internal/core/maildir"
 )
 
 // barredAgent has a truncation fail in an outage, and then changes names.
@@ -42,15 +40,49 @@ func TestBarredAgentRemovesOnlyItsOwnMessages(t *testing.T) {
 }
 
 func TestLockOfFailedHandleBarsDovecot(t *testing.T) {
-	program := t.TempDir() + "/dovecot-lda"
-	if err := os.Symlink("/bin/sleep", program); err != nil {
-		t.Fatal(err)
+	m := newUnmounted(t)
+	agent := m.host.Start(caller.Agent)
+	file, fh := m.createFile(agent.PID, "log")
+	m.handles.find(fh).Failed = true
+	if st := m.server.SetLk(nil, &fuse.LkIn{InHeader: file, Fh: fh}); st != statusStale {
+		t.Errorf("the lock: %v", st)
 	}
-	agent := harness.Spawn(t, exec.Command(program, "600"), "")
-	defer agent.Kill()
-	r := &raw{log: slog.New(slog.DiscardHandler)}
-	r.handles.m = map[uint64]*handle{1: {failed: true}}
-	in := fuse.LkIn{Fh: 1}
-	in.NodeId, in.Pid = uint64(objstore.VolumeRoot(7)), uint32(agent.Pid())
-	harness.Eventually(t, "the agent is barred", func() bool { return r.SetLk(nil, &in) == statusStale && r.kicked.Check(in.Pid, 7) != nil })
+	create := fuse.CreateIn{InHeader: requestHeader(agent.PID, fuse.FUSE_ROOT_ID)}
+	if st := m.server.Create(nil, &create, "other", &fuse.CreateOut{}); st != fuse.EAGAIN {
+		t.Errorf("a later create: %v", st)
+	}
+}
+
+func TestEveryRefusedChangeKicks(t *testing.T) {
+	for _, op := range []op{opWrite, opSetAttr, opFallocate, opCopy, opUnlink, opRename, opCreate} {
+		t.Run(opNames[op], func(t *testing.T) {
+			m := newUnmounted(t)
+			imap := m.host.Start(caller.Session)
+			dir := requestHeader(imap.PID, fuse.FUSE_ROOT_ID)
+			m.createFile(imap.PID, maildir.UIDListLock)
+			list, fh := m.createFile(imap.PID, maildir.UIDListFile)
+			m.expireLease()
+			var st fuse.Status
+			switch op {
+			case opWrite:
+				_, st = m.server.Write(nil, &fuse.WriteIn{InHeader: list, Fh: fh, Size: 1}, []byte("x"))
+			case opSetAttr:
+				in := fuse.SetAttrInCommon{InHeader: list, Valid: fuse.FATTR_SIZE}
+				st = m.server.SetAttr(nil, &fuse.SetAttrIn{SetAttrInCommon: in}, &fuse.AttrOut{})
+			case opFallocate:
+				st = m.server.Fallocate(nil, &fuse.FallocateIn{InHeader: list, Fh: fh, Length: 1})
+			case opCopy:
+				_, st = m.server.CopyFileRange(nil, &fuse.CopyFileRangeIn{InHeader: list, FhIn: fh, FhOut: fh, OffOut: 1, Len: 1})
+			case opUnlink:
+				st = m.server.Unlink(nil, &dir, maildir.UIDListFile)
+			case opRename:
+				st = m.server.Rename(nil, &fuse.RenameIn{InHeader: dir, Newdir: dir.NodeId}, maildir.UIDListFile, "other")
+			case opCreate:
+				st = m.server.Create(nil, &fuse.CreateIn{InHeader: dir}, maildir.KeywordsFile, &fuse.CreateOut{})
+			}
+			if st != fuse.Status(outageRules[op].errno) || !imap.HasEnded() {
+				t.Errorf("status %v; the session has ended: %t", st, imap.HasEnded())
+			}
+		})
+	}
 }

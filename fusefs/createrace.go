@@ -1,6 +1,8 @@
 package fusefs
 
 import (
+	"context"
+
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
@@ -47,19 +49,19 @@ func (r *raw) openExisting(in *fuse.CreateIn, ino objstore.Ino, out *fuse.Create
 	if st := r.Open(nil, &fuse.OpenIn{InHeader: header, Flags: in.Flags}, &out.OpenOut); !st.Ok() {
 		return st
 	}
-	a, err := r.forceReply(&header, ino, false, func() (objstore.Attr, error) {
+	a, err := r.forceReply(&header, ino, false, func() (a objstore.Attr, err error) {
 		if in.Flags&unix.O_TRUNC == 0 {
 			return r.fs.GetAttr(r.ctx, ino)
 		}
-		ctx, err := r.guardData(in.Pid, ino)
-		if err != nil {
-			return objstore.Attr{}, err
-		}
-		return r.fs.SetAttr(ctx, objstore.SetAttr{Ino: ino, Set: objstore.SetSize}, false, cachefs.Caller{Uid: in.Uid, Gid: in.Gid})
+		err = r.guard.ChangeData(r.ctx, in.Pid, ino, func(ctx context.Context) (err error) {
+			a, err = r.fs.SetAttr(ctx, objstore.SetAttr{Ino: ino, Set: objstore.SetSize}, false, cachefs.Caller{Uid: in.Uid, Gid: in.Gid})
+			return err
+		})
+		return a, err
 	})
 	if err != nil {
 		r.Release(nil, &fuse.ReleaseIn{InHeader: header, Fh: out.Fh, Flags: in.Flags})
-		return r.fenceStatus(opCreate, &header, err)
+		return r.status(opCreate, &header, r.guard.KickIfRefused(in.Pid, ino.Volume(), err))
 	}
 	r.fillEntry(lent{}, &a, false, &out.EntryOut)
 	return fuse.OK

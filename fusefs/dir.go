@@ -8,8 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
-	"pillarbox/fusefs/internal/dotlock"
-	"pillarbox/fusefs/internal/kick"
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
@@ -34,7 +32,7 @@ func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *
 	if l.peek {
 		wait = ctx
 	}
-	a, err := r.lookupLive(wait, dir, name)
+	a, err := r.guard.Lookup(wait, dir, name)
 	if err != nil && wait.Err() != nil {
 		return fuse.EINTR
 	}
@@ -49,7 +47,7 @@ func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *
 		return fuse.OK
 	}
 	if err != nil {
-		r.dotlocks.StatFailed(in.Pid, dir, err)
+		r.guard.StatFailed(in.Pid, dir, err)
 		return r.status(opLookup, in, err)
 	}
 	closed := lostgroup.Closed(a)
@@ -117,7 +115,7 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 	}
 	defer r.dirs.change(in.NodeId, in.NodeId)()
 	l := r.lent(objstore.Ino(in.NodeId), name)
-	a, err := r.forceReply(&in.InHeader, c.Ino, false, func() (objstore.Attr, error) { return r.dotlocks.Link(withCopySync(r.ctx, in.Pid), in.Pid, c) })
+	a, err := r.forceReply(&in.InHeader, c.Ino, false, func() (objstore.Attr, error) { return r.guard.Link(r.withCopySync(in.Pid), in.Pid, c) })
 	if errors.Is(err, objstore.Unavailable) && !r.shared {
 		// The link was applied but not shipped, and a retry would duplicate the message.
 		// In a cluster the name might be another host's, so it stays.
@@ -134,8 +132,8 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 }
 
 // withCopySync lets Dovecot copy many messages with one commit, because it syncs the folder afterwards.
-func withCopySync(ctx context.Context, pid uint32) context.Context {
-	return cachefs.WithCopySync(ctx, func() bool { return kick.IsDovecot(pid) })
+func (r *raw) withCopySync(pid uint32) context.Context {
+	return cachefs.WithCopySync(r.ctx, func() bool { return r.callers.Identify(pid).IsDovecot() })
 }
 
 // Unlink implements fuse.RawFileSystem.
@@ -145,11 +143,7 @@ func (r *raw) Unlink(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Sta
 	}
 	defer r.writers.changeNames()()
 	defer r.dirs.change(in.NodeId, in.NodeId)()
-	ctx, err := r.guardName(in.Pid, objstore.Ino(in.NodeId), name)
-	if err != nil {
-		return r.status(opUnlink, in, err)
-	}
-	return r.status(opUnlink, in, r.dotlocks.Remove(ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
+	return r.status(opUnlink, in, r.guard.Remove(r.ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
 }
 
 // Rmdir implements fuse.RawFileSystem.
@@ -185,12 +179,7 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 		defer r.dropListing(objstore.Ino(in.NodeId), oldName) // after an exchange
 		defer r.dropListing(objstore.Ino(in.Newdir), newName)
 	}
-	ctx, err := r.guardName(in.Pid, objstore.Ino(in.Newdir), newName)
-	if err != nil {
-		r.dotlocks.RenameRefused(in.Pid, dotlock.Name{Dir: objstore.Ino(in.NodeId), Name: oldName})
-		return r.fenceStatus(opRename, &in.InHeader, err)
-	}
-	return r.fenceStatus(opRename, &in.InHeader, r.dotlocks.Rename(withCopySync(ctx, in.Pid), in.Pid, objstore.Rename{
+	return r.status(opRename, &in.InHeader, r.guard.Rename(r.withCopySync(in.Pid), in.Pid, objstore.Rename{
 		OldParent: objstore.Ino(in.NodeId), OldName: oldName,
 		NewParent: objstore.Ino(in.Newdir), NewName: newName,
 		NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0,
@@ -212,7 +201,7 @@ func (r *raw) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fus
 	if r.shared { // the kernel keeps no listing
 		// The handle counts the known losses: by crashes in its upper half, by expired leases in its lower.
 		dir := objstore.Ino(in.NodeId)
-		out.Fh = uint64(r.handles.journal.volume(dir.Volume()).knownLosses())<<32 | r.knownLosses(in.Pid, dir)
+		out.Fh = uint64(r.handles.journal.volume(dir.Volume()).knownLosses())<<32 | r.guard.OpenDir(in.Pid, dir)
 		return fuse.OK
 	}
 	if r.skipOpenDir.Load() {
@@ -231,11 +220,7 @@ func (r *raw) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if r.shared && uint32(in.Fh>>32) != r.handles.journal.volume(dir.Volume()).losses {
 		return fuse.EAGAIN
 	}
-	known := uint64(uint32(in.Fh))
-	err := r.fs.SyncDir(r.ctx, dir, known)
-	if errors.Is(err, cachefs.ErrLost) {
-		r.lossReports.add(in.Pid, dir.Volume(), known+1)
-	}
+	err := r.guard.SyncDir(r.ctx, in.Pid, dir, uint64(uint32(in.Fh)))
 	return r.status(opFsyncDir, &in.InHeader, err)
 }
 

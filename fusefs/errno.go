@@ -67,7 +67,7 @@ func (a *awayLog) tell(k objstore.Kind, now time.Time) (silent int, tell bool) {
 
 // status turns an error into what the kernel is told. What ends as EIO, or as EAGAIN or ESTALE in
 // its place, is logged with the operation and the inode, for the kernel's answer says
-// nothing. An outage can also end the caller; see endSession.
+// nothing. An outage can also end the caller; see fence.Guard.EndSession.
 func (r *raw) status(op op, in *fuse.InHeader, err error) fuse.Status {
 	if err == nil {
 		return fuse.OK
@@ -91,7 +91,7 @@ func (r *raw) status(op op, in *fuse.InHeader, err error) fuse.Status {
 	}
 	rule := outageRules[op]
 	if k == objstore.Unavailable && !rule.sparesSession {
-		r.endSession(in)
+		r.guard.EndSession(in.Pid, volumeOf(in))
 	}
 	temporary := outage || keyMissing && rule.awaitsKey
 	if temporary && rule.defersMail() {

@@ -3,7 +3,6 @@ package fusefs
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"syscall"
 	"testing"
 	"time"
@@ -16,7 +15,7 @@ import (
 
 // TestStatus: what Postfix would return a message to its sender for is told in the words at which it tries again.
 func TestStatus(t *testing.T) {
-	r := &raw{log: slog.New(slog.DiscardHandler)}
+	r := newUnmounted(t)
 	away := fmt.Errorf("no answer: %w", objstore.Unavailable)
 	lost := fmt.Errorf("inode 7: %w: %w", cachefs.ErrLost, objstore.Fenced)
 	for _, c := range []struct {

@@ -49,7 +49,8 @@ func (r *raw) opened(h *cachefs.Handle, thread, flags uint32, out *fuse.OpenOut)
 	added := r.handles.find(out.Fh)
 	r.track(added, thread, flags)
 	if r.shared && writable(flags) {
-		r.fences.track(added, thread)
+		added.record.setThread(thread)
+		r.guard.Track(&added.File, thread)
 	}
 	return fuse.OK
 }
@@ -69,26 +70,18 @@ func (r *raw) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut)
 }
 
 func (r *raw) create(op op, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	// Dovecot would leave a lock file behind that it cannot write, and others would wait two minutes for it.
-	if err := r.kicked.Check(in.Pid, objstore.Ino(in.NodeId).Volume()); err != nil {
-		return r.status(op, &in.InHeader, err)
-	}
 	if draining := r.writers.opened(in.Flags); draining {
 		r.writers.closed(in.Flags, false)
 		return fuse.EAGAIN
 	}
 	l := r.lent(objstore.Ino(in.NodeId), name)
-	var h *cachefs.Handle
-	a, err := r.dotlocks.Create(r.ctx, in.Pid, in.Flags, objstore.Create{
+	a, h, err := r.guard.Create(r.ctx, in.Pid, in.Flags, objstore.Create{
 		Parent: objstore.Ino(in.NodeId), Name: name,
 		Mode: objstore.ModeRegular | in.Mode&0o7777, Uid: in.Uid, Gid: in.Gid,
-	}, func(ctx context.Context, c objstore.Create) (a objstore.Attr, err error) {
-		a, h, err = createFor(ctx, r.fs, in.Pid, c)
-		return a, err
-	})
+	}, createFunc(r.callers, in.Pid, name))
 	if err != nil {
 		r.writers.closed(in.Flags, false)
-		return r.fenceStatus(op, &in.InHeader, err)
+		return r.status(op, &in.InHeader, err)
 	}
 	r.fillEntry(l, &a, true, &out.EntryOut)
 	return r.opened(h, in.Pid, in.Flags, &out.OpenOut)
@@ -101,10 +94,7 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 		return nil, st
 	}
 	h.file.size.noteRead(in)
-	n, err := h.Read(r.ctx, buf, in.Offset)
-	if errors.Is(err, objstore.Fenced) {
-		n, err = r.readFenced(in, buf, err)
-	}
+	n, err := r.guard.Read(r.ctx, in.Pid, &h.File, buf, in.Offset)
 	if err != nil {
 		return nil, r.status(opRead, &in.InHeader, err)
 	}
@@ -136,17 +126,17 @@ func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	}
 	h.beginWrite()
 	defer h.endWrite()
-	ctx, err := r.guardData(in.Pid, h.Ino())
-	if err != nil {
-		return 0, r.fenceStatus(opWrite, &in.InHeader, err)
-	}
-	at, err := h.Place(ctx, data, in.Offset, cachefs.WriteOptions{
-		Append:    in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
-		DropSetID: in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0,
-		By:        cachefs.Caller{Uid: in.Uid, Gid: in.Gid},
+	var at uint64
+	err := r.guard.ChangeData(r.ctx, in.Pid, h.Ino(), func(ctx context.Context) (err error) {
+		at, err = h.Place(ctx, data, in.Offset, cachefs.WriteOptions{
+			Append:    in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
+			DropSetID: in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0,
+			By:        cachefs.Caller{Uid: in.Uid, Gid: in.Gid},
+		})
+		return err
 	})
 	if err != nil {
-		return 0, r.fenceStatus(opWrite, &in.InHeader, err)
+		return 0, r.status(opWrite, &in.InHeader, err)
 	}
 	r.wrote(h, in, at)
 	return uint32(len(data)), fuse.OK
@@ -155,12 +145,12 @@ func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 // Flush implements fuse.RawFileSystem.
 func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	if h := r.handles.find(in.Fh); h != nil {
-		defer r.fences.closed(h, in.Pid)
+		defer r.guard.Closed(&h.File, in.Pid)
 	}
 	h, st := r.handles.get(in.Fh, unix.EAGAIN)
 	if h == nil {
 		r.unlockFailed(in)
-		r.closeFailed(&in.InHeader)
+		r.guard.CloseFailed(in.Pid, objstore.Ino(in.NodeId))
 		return st
 	}
 	var err error
@@ -175,7 +165,7 @@ func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	r.owners.flushed(in.NodeId, owner)
 	if err != nil {
-		r.closeFailed(&in.InHeader)
+		r.guard.CloseFailed(in.Pid, objstore.Ino(in.NodeId))
 	}
 	return r.status(opFlush, &in.InHeader, err)
 }
@@ -186,15 +176,15 @@ func (r *raw) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if h == nil {
 		return st
 	}
-	return r.fenceStatus(opFsync, &in.InHeader, r.syncFile(in.Pid, h))
+	fsync := func() error { return h.sync(func() error { return h.Fsync(r.ctx) }) }
+	return r.status(opFsync, &in.InHeader, r.guard.SyncFile(in.Pid, &h.File, h.record.has(flagWritable), fsync))
 }
 
 // Release implements fuse.RawFileSystem.
 func (r *raw) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	if h := r.handles.remove(in.Fh); h != nil {
 		r.freeLocks(in, h)
-		h.Release()
-		r.fences.released(h)
+		r.guard.Release(&h.File)
 		r.handles.released(h)
 		r.writers.closed(in.Flags, true)
 	}
@@ -226,11 +216,11 @@ func (r *raw) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32
 	}
 	dst.beginWrite()
 	defer dst.endWrite()
-	ctx, err := r.guardData(in.Pid, dst.Ino())
-	if err != nil {
-		return 0, r.status(opCopy, &in.InHeader, err)
-	}
-	n, err := src.CopyRange(ctx, dst.Handle, in.OffIn, in.OffOut, in.Len)
+	var n int
+	err := r.guard.ChangeData(r.ctx, in.Pid, dst.Ino(), func(ctx context.Context) (err error) {
+		n, err = src.CopyRange(ctx, dst.Handle, in.OffIn, in.OffOut, in.Len)
+		return err
+	})
 	return uint32(n), r.status(opCopy, &in.InHeader, err)
 }
 
@@ -257,9 +247,6 @@ func (r *raw) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	default:
 		return fuse.Status(syscall.EOPNOTSUPP)
 	}
-	ctx, err := r.guardData(in.Pid, h.Ino())
-	if err != nil {
-		return r.status(opFallocate, &in.InHeader, err)
-	}
-	return r.status(opFallocate, &in.InHeader, h.Allocate(ctx, in.Offset, in.Length, mode))
+	err := r.guard.ChangeData(r.ctx, in.Pid, h.Ino(), func(ctx context.Context) error { return h.Allocate(ctx, in.Offset, in.Length, mode) })
+	return r.status(opFallocate, &in.InHeader, err)
 }

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/fence"
 	"pillarbox/objstore"
 )
 
@@ -21,16 +22,10 @@ type handles struct {
 }
 
 type handle struct {
-	*cachefs.Handle
+	fence.File
 	file   *openFile
 	record *record
-	failed bool // an earlier process lost its data or its lock
-
-	tracked atomic.Bool // by the fenceTable
-	thread  uint32      // its user; set when the fenceTable tracks it
 }
-
-func (h *handle) unusable() bool { return h.failed || h.Fenced() }
 
 // openFile tracks what a crash would lose of a file. A flag is set in the journal before
 // the operation that could cause the loss.
@@ -79,7 +74,7 @@ func (t *handles) insert(h *cachefs.Handle, r, file *record) bool {
 		t.files[h.Ino()] = f
 	}
 	f.handles++
-	t.m[r.handle] = &handle{Handle: h, file: f, record: r, failed: r.has(flagFailed)}
+	t.m[r.handle] = &handle{File: fence.File{Handle: h, Failed: r.has(flagFailed)}, file: f, record: r}
 	return true
 }
 
@@ -88,7 +83,7 @@ func (t *handles) get(fh uint64, temporary unix.Errno) (*handle, fuse.Status) {
 	switch h := t.find(fh); {
 	case h == nil:
 		return nil, fuse.EBADF
-	case h.failed:
+	case h.Failed:
 		return nil, fuse.Status(temporary)
 	default:
 		return h, fuse.OK

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/caller"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
@@ -61,15 +62,11 @@ func (c *Connection) OpenInodes() ([]objstore.Ino, error) {
 // Attach takes over the mount of another process. State is nil if that process has crashed.
 // The mount is paused until Resume, and owns c from now on.
 func Attach(point string, fs *cachefs.FS, o Options, c *Connection, state *State) (*Mounted, error) {
-	m, err := newMounted(point, fs, o.withDefaults(), c)
+	m, err := newMounted(point, fs, o.withDefaults(), c, caller.Proc{}, state == nil)
 	if err != nil {
 		return nil, err
 	}
 	r := m.raw
-	if m.crashed = state == nil; m.crashed {
-		r.handles.journal.recordCrash()
-	}
-	r.startLockFiles()
 	if r.shared {
 		r.shown.unknownUntil = time.Now().Add(r.dirTimeout + onTheWay)
 		if m.events != nil {
@@ -109,7 +106,7 @@ func (r *raw) reopenFiles() error {
 		}
 		t.files[rec.inode()].size.inherit()
 		if r.shared && (rec.has(flagWritable) || rec.thread() != 0) {
-			r.fences.track(t.m[rec.handle], rec.thread())
+			r.guard.Track(&t.m[rec.handle].File, rec.thread())
 		}
 		if rec.has(flagWritable) {
 			r.writers.opened(unix.O_WRONLY)
@@ -150,12 +147,12 @@ func (m *Mounted) recover() {
 	var failed []uint64
 	for _, h := range r.handles.m {
 		r.notifier.InodeNotify(uint64(h.Ino()), -1, 0)
-		if h.failed {
+		if h.Failed {
 			failed = append(failed, uint64(h.Ino()))
 		}
 	}
 	r.fs.Recover()
-	r.dotlocks.Recover(r.ctx)
+	r.guard.Recover(r.ctx)
 	if r.shared {
 		return // the FS drops the pages, and names expire within a second
 	}
@@ -325,7 +322,7 @@ func (m *Mounted) Handover() *State {
 	}
 	for _, h := range r.handles.m {
 		state := h.State()
-		for flag, set := range map[uint64]bool{flagFailed: h.failed || state.Failed, flagUntold: state.Untold, flagNew: state.New} {
+		for flag, set := range map[uint64]bool{flagFailed: h.Failed || state.Failed, flagUntold: state.Untold, flagNew: state.New} {
 			if set {
 				h.record.flags.Or(flag)
 			} else {

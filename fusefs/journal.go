@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/fusefs/internal/dotlock"
 	"pillarbox/fusefs/internal/restart"
+	"pillarbox/internal/core/fence/dotlock"
 	"pillarbox/objstore"
 )
 
@@ -55,7 +55,7 @@ const (
 	flagUntold // see cachefs.HandleState
 	flagNew
 
-	threadShift = 32 // the upper half holds the thread that the fenceTable has recorded
+	threadShift = 32 // the upper half holds the thread that fence.Guard attributes the handle to
 )
 
 // Flags of a file's record.

@@ -1,32 +1,19 @@
 package fusefs
 
-import (
-	"context"
+import "pillarbox/objstore"
 
-	"pillarbox/fusefs/internal/dotlock"
-	"pillarbox/objstore"
-)
+// lockFileCache implements fence.KernelCache.
+type lockFileCache struct{ *raw }
 
-// lookupLive is a lookup that first removes a stale lock file. Every attempt to acquire a lock
-// file begins with a lookup.
-func (r *raw) lookupLive(ctx context.Context, dir objstore.Ino, name string) (objstore.Attr, error) {
-	a, err := r.fs.Lookup(ctx, dir, name)
-	if err != nil || !dotlock.IsLock(name, &a) || r.readOnly || objstore.Peeks(ctx) || r.dotlocks.Holds(a.Ino) {
-		return a, err
-	}
-	defer r.dirs.change(uint64(dir), uint64(dir))()
-	touched := func(ino objstore.Ino) { r.notifier.InodeNotify(uint64(ino), -1, 0) }
-	if !r.dotlocks.RemoveStale(ctx, dotlock.Name{Dir: dir, Name: name}, a, touched) {
-		return a, nil
-	}
-	r.notifier.InodeNotify(uint64(dir), -1, 0)
-	if !r.shared { // the kernel caches the listing
-		r.notifier.InodeNotify(uint64(dir), 0, 0)
-	}
-	return r.fs.Lookup(ctx, dir, name)
+func (c lockFileCache) Changing(dir objstore.Ino) func() {
+	return c.dirs.change(uint64(dir), uint64(dir))
 }
 
-func (r *raw) startLockFiles() {
-	r.dotlocks.Start(r.fs, &r.handles.journal.lockFiles, r.log)
-	r.kicked.Lifted = r.dotlocks.ForgetLost
+func (c lockFileCache) DropAttrs(ino objstore.Ino) { c.notifier.InodeNotify(uint64(ino), -1, 0) }
+
+func (c lockFileCache) DropDir(dir objstore.Ino) {
+	c.DropAttrs(dir)
+	if !c.shared { // the kernel caches the listing
+		c.notifier.InodeNotify(uint64(dir), 0, 0)
+	}
 }

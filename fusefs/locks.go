@@ -183,7 +183,7 @@ func (r *raw) waitForLock(ctx context.Context, cancel <-chan struct{}, in *fuse.
 func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in *fuse.LkIn) fuse.Status {
 	h, st := r.handles.get(in.Fh, unix.ESTALE)
 	if h == nil {
-		r.kick(&in.InHeader) // a worker crash has lost the file's lock or writes
+		r.guard.Kick(in.Pid, volumeOf(&in.InHeader)) // a worker crash has lost the file's lock or writes
 		return st
 	}
 	h.beginLock()
@@ -210,16 +210,14 @@ func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in
 	case errors.Is(err, context.Canceled):
 		return fuse.EINTR
 	case err != nil:
-		return r.fenceStatus(opSetLk, &in.InHeader, err)
+		return r.status(opSetLk, &in.InHeader, r.guard.KickIfRefused(in.Pid, h.Ino().Volume(), err))
 	case !a.Granted:
 		return fuse.EAGAIN
 	}
 	if req.Op != locks.Unlock {
-		// Under this new lock, Dovecot would finish the transaction that it began under a lost one.
-		if r.hasLostLock(in.Pid, h.Ino().Volume()) {
-			r.kick(&in.InHeader)
+		if first := r.guard.Locked(&h.File, in.Pid); first {
+			h.record.setThread(in.Pid)
 		}
-		r.fences.track(h, in.Pid)
 		r.catchUp(h, in.Pid)
 	}
 	return fuse.OK

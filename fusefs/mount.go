@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/caller"
+	"pillarbox/internal/core/fence"
 	"pillarbox/objstore"
 )
 
@@ -121,9 +123,8 @@ func Mount(mountpoint string, fs *cachefs.FS, o Options) (*Mounted, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mount %s: %w", point, err)
 	}
-	m, err := newMounted(point, fs, o, c)
+	m, err := newMounted(point, fs, o, c, caller.Proc{}, false)
 	if err == nil {
-		m.raw.startLockFiles()
 		err = m.Resume()
 	}
 	if err != nil {
@@ -140,8 +141,8 @@ func Mount(mountpoint string, fs *cachefs.FS, o Options) (*Mounted, error) {
 	return m, nil
 }
 
-// newMounted returns a paused mount.
-func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Mounted, err error) {
+// newMounted returns a paused mount. Crashed says how the previous process has ended.
+func newMounted(point string, fs *cachefs.FS, o Options, c *Connection, callers caller.Processes, crashed bool) (_ *Mounted, err error) {
 	r := &raw{
 		RawFileSystem: fuse.NewDefaultRawFileSystem(),
 		fs:            fs,
@@ -150,8 +151,7 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 		timeout:       o.Timeout,
 		dirTimeout:    o.DirTimeout,
 		shared:        o.Shared,
-		readOnly:      o.ReadOnly,
-		fences:        newFenceTable(),
+		callers:       callers,
 		handles:       handles{m: map[uint64]*handle{}, files: map[objstore.Ino]*openFile{}},
 	}
 	if r.handles.journal, err = mapJournal(c.Journal); err != nil {
@@ -160,6 +160,10 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 	if r.notifier, err = newNotifier(c, o); err != nil {
 		return nil, errors.Join(err, r.handles.journal.unmap())
 	}
+	if crashed {
+		r.handles.journal.recordCrash()
+	}
+	r.guard = fence.New(fence.Config{FS: fs, Callers: r.callers, Kernel: lockFileCache{r}, Journal: &r.handles.journal.lockFiles, ReadOnly: o.ReadOnly, Log: o.Log})
 	r.startRestarts()
 	fs.ExpectForget()
 	if len(o.Helper) > 0 {
@@ -169,11 +173,11 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection) (_ *Moun
 		fs.CommitNames()
 		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs, &r.access, r.resized, r.expectReplay, r.noteWriter})
 	}
-	return &Mounted{point: point, conn: c, raw: r, events: r.events, done: make(chan struct{}), serving: &serving{opt: o}}, nil
+	return &Mounted{point: point, conn: c, raw: r, crashed: crashed, events: r.events, done: make(chan struct{}), serving: &serving{opt: o}}, nil
 }
 
 // unmounted cleans up after the kernel has ended the connection. The journal stays mapped
-// until the mount is garbage, because a run that was stopped earlier may still use it.
+// until the FS is garbage, because its lock files or a run that was stopped earlier may still use it.
 func (m *Mounted) unmounted() {
 	m.ending.Do(func() {
 		if m.events != nil {
@@ -183,7 +187,7 @@ func (m *Mounted) unmounted() {
 		m.raw.restarts.Close()
 		m.raw.notifier.server.discard()
 		_ = m.conn.Close() // nothing is written through it
-		runtime.AddCleanup(m.raw, func(j *journal) { _ = j.unmap() }, m.raw.handles.journal)
+		runtime.AddCleanup(m.raw.fs, func(j *journal) { _ = j.unmap() }, m.raw.handles.journal)
 		close(m.done)
 	})
 }

@@ -11,12 +11,15 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/storetest"
+	"pillarbox/internal/core/caller/callertest"
+	"pillarbox/objstore"
 )
 
 // unmounted is a cluster's mount without a kernel. A test sends its requests.
 type unmounted struct {
 	*raw
 	t      testing.TB
+	host   callertest.Host
 	server fuse.RawFileSystem // raw with all its wrappers
 }
 
@@ -30,7 +33,7 @@ func newUnmounted(t testing.TB) *unmounted {
 	m.check(err)
 	c.Journal, err = createJournal()
 	m.check(err)
-	mounted, err := Attach("", fs, Options{Shared: true, Log: slog.New(slog.DiscardHandler)}, c, &State{})
+	mounted, err := newMounted("", fs, Options{Shared: true, Log: slog.New(slog.DiscardHandler)}.withDefaults(), c, &m.host, false)
 	m.check(err)
 	m.raw, m.server = mounted.raw, guarded{restarting{measured{mounted.raw}}}
 	m.notifier.resume()
@@ -54,6 +57,8 @@ func (m *unmounted) ok(st fuse.Status) {
 		m.t.Fatal(st)
 	}
 }
+
+func (m *unmounted) expireLease() { m.fs.Void(func(objstore.VolumeID) bool { return true }, true) }
 
 func requestHeader(thread uint32, node uint64) fuse.InHeader {
 	return fuse.InHeader{NodeId: node, Caller: fuse.Caller{Pid: thread}}

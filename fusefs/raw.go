@@ -10,9 +10,9 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"pillarbox/cachefs"
-	"pillarbox/fusefs/internal/dotlock"
-	"pillarbox/fusefs/internal/kick"
 	"pillarbox/fusefs/internal/restart"
+	"pillarbox/internal/core/caller"
+	"pillarbox/internal/core/fence"
 	"pillarbox/objstore"
 )
 
@@ -36,15 +36,12 @@ type raw struct {
 	arriving           shown // new names of directories that other hosts have just moved
 	kept               kept  // of volumes that are lent to this host
 	keptDirs           keptDirs
-	dotlocks           dotlock.Table
-	fences             fenceTable
-	kicked             kick.Table
+	callers            caller.Processes
+	guard              *fence.Guard
 	restarts           *restart.Table
 	gates              *restart.Gates
 	stalledAccounts    sync.Map // has the restart.Name of each account whose lookup has just restarted
-	lossReports        lossReports
 	lockMeter          lockMeter
-	readOnly           bool
 	owners             lockOwners
 	events             *events // nil: nobody else changes the store
 	meter              meter
@@ -52,6 +49,8 @@ type raw struct {
 }
 
 var _ fuse.RawFileSystem = (*raw)(nil)
+
+func volumeOf(in *fuse.InHeader) objstore.VolumeID { return objstore.Ino(in.NodeId).Volume() }
 
 func (r *raw) String() string { return fsType }
 

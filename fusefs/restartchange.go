@@ -79,7 +79,7 @@ func (r restarting) read(o op, in *fuse.InHeader, k restart.Key, isFile *atomic.
 			case err == nil:
 				before[i] = a
 			case !objstore.Gone(err):
-				r.dotlocks.StatFailed(in.Pid, objstore.Ino(n.Dir), err)
+				r.guard.StatFailed(in.Pid, objstore.Ino(n.Dir), err)
 				return before, r.meter.done(o, in, began, r.status(o, in, err))
 			}
 		}

@@ -28,7 +28,7 @@ const (
 )
 
 func (r *raw) startRestarts() {
-	cfg := restart.Config{Syscall: restart.SyscallOf, Paused: r.leaving.Load, Uncache: func(dir uint64) func() {
+	cfg := restart.Config{Syscall: r.callers.Syscall, Paused: r.leaving.Load, Uncache: func(dir uint64) func() {
 		end := r.dirs.change(dir, dir)
 		r.notifier.InodeNotify(dir, -1, 0)
 		return end

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/fusefs/internal/restart"
+	"pillarbox/internal/core/caller"
 	"pillarbox/test/harness"
 )
 
@@ -265,7 +265,7 @@ func TestRenameDoesNotQueueBehindStalledDirectory(t *testing.T) {
 			p := m.stall(c.kind, func() error { return c.call(m.at("alice")) })
 			m.awaitAnswer("gated", "true")
 			rename := start(func() error { return unix.Rename(m.at("alice/tmp/b"), m.at("alice/new/b")) })
-			harness.Eventually(t, "the rename begins", func() bool { return restart.SyscallOf(rename.thread).Kind == restart.Rename })
+			harness.Eventually(t, "the rename begins", func() bool { return caller.Proc{}.Syscall(rename.thread).Kind == caller.Rename })
 			m.othersContinue()
 			m.ask("release")
 			m.check(errors.Join(m.result("the call", p), m.result("the rename", rename)))

@@ -15,7 +15,7 @@ import (
 var layers = [][]string{
 	{"objstore", "guard", "mon/pki", "internal", "docs"},
 	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier", "objstore/internal/upload", "internal/core/simpool", "internal/core/bodycopy"},
-	{"osd", "internal/core/dbdir", "internal/core/siteapi", "mon", "cachefs", "internal/core/filecopy"},
+	{"osd", "internal/core/dbdir", "internal/core/siteapi", "mon", "cachefs", "internal/core/filecopy", "internal/core/fence"},
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
 	{"cachefs/stack"},
 	{
@@ -36,6 +36,7 @@ var forbidden = map[string][]string{
 	"fusefs":               {"osd", "mon", "objstore/client"},
 	"cachefs":              {"fusefs", "github.com/hanwen/go-fuse/v2"},
 	"internal":             {"github.com/urfave/cli/v2"},
+	"internal/core":        {"github.com/hanwen/go-fuse/v2"},
 	"cmd/internal":         {"github.com/urfave/cli/v2"},
 	"cmd/pillarbox":        {"osd/osdrpc", "mon/monrpc", "objstore/ship", "objstore/keep", "net/http"},
 	"mon/internal/status":  {"go.etcd.io", "mon/internal/db"},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"pillarbox/internal/core/caller"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
@@ -143,17 +144,17 @@ func (t *Table) detachWhenSlow(thread uint32, c *call) bool {
 		case <-timer.C:
 		}
 		switch in := t.cfg.Syscall(thread); in.Kind {
-		case Running:
+		case caller.Running:
 			timer.Reset(c.Limit)
-		case Creation, Restartable, Rename:
+		case caller.Creation, caller.Restartable, caller.Rename:
 			return t.detach(thread, c, in)
-		case Other:
+		case caller.Other:
 			return false
 		}
 	}
 }
 
-func (t *Table) detach(thread uint32, c *call, in Syscall) bool {
+func (t *Table) detach(thread uint32, c *call, in caller.Syscall) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if wait.Closed(c.done) || !t.mayRestart(thread) {
@@ -179,7 +180,7 @@ const (
 )
 
 // supervise abandons a call if its thread leaves the system call without the result.
-func (t *Table) supervise(thread uint32, c *call, in Syscall) {
+func (t *Table) supervise(thread uint32, c *call, in caller.Syscall) {
 	<-c.done
 	tick := time.NewTicker(abandonPoll)
 	defer tick.Stop()
@@ -189,7 +190,7 @@ func (t *Table) supervise(thread uint32, c *call, in Syscall) {
 			return
 		case <-tick.C:
 		}
-		if now := t.cfg.Syscall(thread); now.Kind == Running {
+		if now := t.cfg.Syscall(thread); now.Kind == caller.Running {
 			running++
 		} else if now != in {
 			break

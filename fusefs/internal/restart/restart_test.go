@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/caller"
 	"pillarbox/objstore"
 )
 
@@ -34,12 +34,12 @@ func newMount() *mount {
 func (m *mount) config() Config {
 	return Config{
 		Paused: m.paused.Load,
-		Syscall: func(thread uint32) Syscall {
+		Syscall: func(thread uint32) caller.Syscall {
 			stored, _ := m.syscalls.Load(thread)
-			if in, ok := stored.(Syscall); ok {
+			if in, ok := stored.(caller.Syscall); ok {
 				return in
 			}
-			return Syscall{Kind: Rename}
+			return caller.Syscall{Kind: caller.Rename}
 		},
 		Uncache: func(uint64) func() {
 			m.uncached.Add(1)
@@ -111,8 +111,8 @@ func TestDetachedChangeRunsOnce(t *testing.T) {
 func TestThreadsThatCannotRestart(t *testing.T) {
 	for name, prepare := range map[string]func(*mount) uint32{
 		"in another PID namespace": func(*mount) uint32 { return 0 },
-		"in another system call":   func(m *mount) uint32 { m.syscalls.Store(uint32(1), Syscall{}); return 1 },
-		"never blocked":            func(m *mount) uint32 { m.syscalls.Store(uint32(1), Syscall{Kind: Running}); return 1 },
+		"in another system call":   func(m *mount) uint32 { m.syscalls.Store(uint32(1), caller.Syscall{}); return 1 },
+		"never blocked":            func(m *mount) uint32 { m.syscalls.Store(uint32(1), caller.Syscall{Kind: caller.Running}); return 1 },
 		"restarted already":        func(m *mount) uint32 { m.Stale(1); return 1 },
 		"before a reload":          func(m *mount) uint32 { m.paused.Store(true); return 1 },
 		"with a full journal": func(m *mount) uint32 {
@@ -135,9 +135,9 @@ func TestThreadsThatCannotRestart(t *testing.T) {
 
 func TestAbandonedChange(t *testing.T) {
 	for name, leave := range map[string]func(*mount){
-		"the thread ends":     func(m *mount) { m.syscalls.Store(uint32(1), Syscall{}) },
-		"it makes a new call": func(m *mount) { m.syscalls.Store(uint32(1), Syscall{Rename, "others"}) },
-		"it never blocks":     func(m *mount) { m.syscalls.Store(uint32(1), Syscall{Kind: Running}) },
+		"the thread ends":     func(m *mount) { m.syscalls.Store(uint32(1), caller.Syscall{}) },
+		"it makes a new call": func(m *mount) { m.syscalls.Store(uint32(1), caller.Syscall{Kind: caller.Rename, Args: "others"}) },
+		"it never blocks":     func(m *mount) { m.syscalls.Store(uint32(1), caller.Syscall{Kind: caller.Running}) },
 		"its path is gone":    func(m *mount) { m.Abandon(1) },
 		"the mount ends":      func(m *mount) { m.Close() },
 		"it changes another name": func(m *mount) {
@@ -192,7 +192,7 @@ func TestCrashFailsTheRestartedCall(t *testing.T) {
 func TestOnlyRenameRestartsLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMount()
-		m.syscalls.Store(uint32(2), Syscall{Kind: Restartable})
+		m.syscalls.Store(uint32(2), caller.Syscall{Kind: caller.Restartable})
 		m.Stale(3)
 		for thread, want := range map[uint32]bool{0: false, 1: true, 2: false, 3: false} {
 			ctx, end := m.BeginLookup(t.Context(), thread, limit)
@@ -220,7 +220,7 @@ func TestOnlyRenameRestartsLookup(t *testing.T) {
 func TestGateHoldsOnlyRenames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMount()
-		m.syscalls.Store(uint32(2), Syscall{Kind: Restartable})
+		m.syscalls.Store(uint32(2), caller.Syscall{Kind: caller.Restartable})
 		g, began := NewGates(m.config()), time.Now()
 		time.AfterFunc(time.Second, g.Hold(1, limit))
 		g.Pass(1, 1) // the request is not slow yet
@@ -233,23 +233,5 @@ func TestGateHoldsOnlyRenames(t *testing.T) {
 			t.Errorf("the rename waited until %v", time.Since(began))
 		}
 		m.wantIdle(t)
-	})
-}
-
-func FuzzParseSyscall(f *testing.F) {
-	for line, want := range map[string]Kind{
-		"running\n": Running, "-1 0x1 0x2\n": Other, "": Other, fmt.Sprint(unix.SYS_BIND, " 0x3\n"): Other,
-		fmt.Sprint(unix.SYS_RENAMEAT2, " 0x3\n"): Rename, fmt.Sprint(unix.SYS_MKDIRAT, " 0x3\n"): Creation,
-		fmt.Sprint(unix.SYS_UNLINKAT, " 0x3\n"): Restartable,
-	} {
-		if got := parseSyscall(line).Kind; got != want {
-			f.Errorf("%q has kind %d, want %d", line, got, want)
-		}
-		f.Add(line)
-	}
-	f.Fuzz(func(t *testing.T, line string) {
-		if call := parseSyscall(line); call.Kind != Other && call.Kind != Running && call.Args != line {
-			t.Errorf("%q has the arguments %q", line, call.Args)
-		}
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"pillarbox/internal/core/caller"
 )
 
 // Name is a name in a directory.
@@ -15,8 +17,8 @@ type Name struct {
 
 // Config connects a Table and Gates to the mount.
 type Config struct {
-	// Syscall is SyscallOf, except in tests.
-	Syscall func(thread uint32) Syscall
+	// Syscall is caller.Processes.Syscall.
+	Syscall func(thread uint32) caller.Syscall
 	// Uncache makes the kernel request a directory's attributes in each path walk, until end is
 	// called. It must not wait.
 	Uncache func(dir uint64) (end func())
@@ -24,15 +26,18 @@ type Config struct {
 	Paused func() bool
 }
 
+// runningPoll separates two looks at a thread that has not blocked yet.
+const runningPoll = 200 * time.Microsecond
+
 // isRenaming reports whether a thread is blocked in a rename. It waits for a preempted thread for
 // as long as the result is needed.
 func (c Config) isRenaming(thread uint32, needed func() bool) bool {
 	kind := c.Syscall(thread).Kind
-	for kind == Running && needed() {
-		time.Sleep(blockPoll)
+	for kind == caller.Running && needed() {
+		time.Sleep(runningPoll)
 		kind = c.Syscall(thread).Kind
 	}
-	return kind == Rename
+	return kind == caller.Rename
 }
 
 // Table tracks the threads whose system calls restart.

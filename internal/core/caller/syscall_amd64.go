@@ -1,4 +1,4 @@
-package restart
+package caller
 
 import "golang.org/x/sys/unix"
 

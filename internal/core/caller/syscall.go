@@ -1,4 +1,4 @@
-package restart
+package caller
 
 import (
 	"errors"
@@ -49,9 +49,9 @@ const (
 	blockPolls = 5
 )
 
-// SyscallOf reads the system call of a thread that waits for the mount. It needs the permission
-// to trace that thread.
-func SyscallOf(thread uint32) Syscall {
+// Syscall implements Processes. It needs the permission to trace the thread. procfs has no reader
+// for this file.
+func (Proc) Syscall(thread uint32) Syscall {
 	if thread == 0 || !procIsOurs() {
 		return Syscall{}
 	}
@@ -84,11 +84,10 @@ func parseSyscall(line string) Syscall {
 	return Syscall{}
 }
 
-// RepeatsLookups reports whether a thread's system call restarts if any of its lookups fails with
-// ESTALE. The kernel's NFS server does not, and calls such as mkdir do not for their new name.
-func RepeatsLookups(thread uint32) bool {
+// RepeatsLookups implements Processes.
+func (p Proc) RepeatsLookups(thread uint32) bool {
 	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", thread)); !procIsOurs() || errors.Is(err, os.ErrNotExist) {
 		return false
 	}
-	return SyscallOf(thread).Kind != Creation
+	return p.Syscall(thread).Kind != Creation
 }

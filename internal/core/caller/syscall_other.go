@@ -1,5 +1,5 @@
 //go:build !amd64 && !arm64
 
-package restart
+package caller
 
 var olderRenames, olderRestartables, olderCreations []int

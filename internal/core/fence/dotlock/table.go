@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/caller"
 	"pillarbox/objstore"
 )
 
@@ -41,8 +42,9 @@ func (l *lock) inode() objstore.Ino { return objstore.Ino(l.ino.Load()) }
 
 // Table lists the lock files of one mount. Its methods are safe for concurrent use.
 type Table struct {
-	fs  *cachefs.FS
-	log *slog.Logger
+	fs      *cachefs.FS
+	callers caller.Processes
+	log     *slog.Logger
 
 	mu      sync.Mutex // a leaf
 	journal *Journal
@@ -50,9 +52,9 @@ type Table struct {
 	volumes map[objstore.VolumeID][]*lock // a slice is replaced, never changed
 }
 
-// Start loads the journal, and answers the probes that fs receives from now on.
-func (t *Table) Start(fs *cachefs.FS, j *Journal, log *slog.Logger) {
-	t.fs, t.log, t.journal, t.volumes = fs, log, j, map[objstore.VolumeID][]*lock{}
+// NewTable loads the journal, and answers the probes that fs receives from now on.
+func NewTable(fs *cachefs.FS, callers caller.Processes, j *Journal, log *slog.Logger) *Table {
+	t := &Table{fs: fs, callers: callers, log: log, journal: j, volumes: map[objstore.VolumeID][]*lock{}}
 	for i := range j.used {
 		r := &j.records[i]
 		if r.ino.Load() == 0 {
@@ -66,6 +68,7 @@ func (t *Table) Start(fs *cachefs.FS, j *Journal, log *slog.Logger) {
 		t.volumes[r.dir.Volume()] = append(t.volumes[r.dir.Volume()], l)
 	}
 	fs.SetLockFiles(t)
+	return t
 }
 
 // add returns nil if the table is full.

@@ -103,7 +103,7 @@ func (t *Table) finish(l *lock, ino objstore.Ino, err error) {
 	for _, old := range t.in(ino.Volume()) {
 		switch {
 		case old == l || old.at != l.at:
-		case ActsFor(l.thread, old.thread):
+		case t.callers.ActsFor(l.thread, old.thread):
 			t.drop(old)
 		default:
 			t.lose(old)

@@ -91,7 +91,7 @@ func (t *Table) guard(ctx context.Context, thread uint32, v objstore.VolumeID, a
 
 // fence fails if a change relies on the lost lock l.
 func (t *Table) fence(ctx context.Context, l *lock, thread uint32, affects func(Name) (bool, error)) error {
-	if !ActsFor(thread, l.thread) {
+	if !t.callers.ActsFor(thread, l.thread) {
 		return nil
 	}
 	names, err := t.protected(ctx, l.at)

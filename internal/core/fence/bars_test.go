@@ -1,4 +1,4 @@
-package kick
+package fence
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/internal/core/caller"
 	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
@@ -27,6 +28,10 @@ func install(t *testing.T, program, path string) string {
 	return path
 }
 
+func barsOfThisHost() *barTable {
+	return &barTable{callers: caller.Proc{}, log: slog.New(slog.DiscardHandler), lifted: func(uint32, objstore.VolumeID) {}}
+}
+
 func TestKick(t *testing.T) {
 	const killed = 128 + 9
 	for _, c := range []struct {
@@ -41,7 +46,6 @@ func TestKick(t *testing.T) {
 		{"exim4", "dovecot/dovecot-lda", true, 0},
 		{"master", "postfix/virtual", false, 0},
 	} {
-		before := time.Now().Add(-time.Minute)
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", family, c.parent, install(t, "/bin/sh", c.child))
 		in, errIn := cmd.StdinPipe()
 		out, errOut := cmd.StdoutPipe()
@@ -52,26 +56,23 @@ func TestKick(t *testing.T) {
 		if _, err := fmt.Fscan(out, &pid); err != nil {
 			t.Fatal(err)
 		}
-		if IsDovecotSince(pid, before) != c.barred || IsDovecotSince(pid, time.Now()) {
-			t.Errorf("%s has the wrong program or age", c.child)
-		}
-		var table Table
-		if got := table.Kick(slog.New(slog.DiscardHandler), pid, 7); got != (c.exit == killed) {
+		table := barsOfThisHost()
+		if got := table.kick(pid, 7); got != (c.exit == killed) {
 			t.Errorf("%s is killed: %t", c.child, got)
 		}
 		if barred := table.kicked[user{pid, 7}] != nil; barred != c.barred {
 			t.Errorf("%s is barred: %t", c.child, barred)
 		}
-		if err := table.Check(pid, 7); c.exit == 0 && errors.Is(err, objstore.Fenced) != c.barred {
+		if err := table.check(pid, 7); c.exit == 0 && errors.Is(err, objstore.Fenced) != c.barred {
 			t.Errorf("%s gets %v", c.child, err)
 		}
-		if err := table.Check(pid, 8); err != nil {
+		if err := table.check(pid, 8); err != nil {
 			t.Errorf("in another account, %s gets %v", c.child, err)
 		}
 		if err := errors.Join(in.Close(), cmd.Wait()); cmd.ProcessState.ExitCode() != c.exit {
 			t.Errorf("%s ends with %v, want status %d", c.child, err, c.exit)
 		}
-		if err := table.Check(pid, 7); err != nil {
+		if err := table.check(pid, 7); err != nil {
 			t.Errorf("the next process with the ID of %s gets %v", c.child, err)
 		}
 	}
@@ -95,22 +96,22 @@ func TestBarOfLMTPEndsWithItsMessage(t *testing.T) {
 	if err := errors.Join(errIn, errOut, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
-	var table Table
+	table := barsOfThisHost()
 	pid := uint32(cmd.Process.Pid)
 	for range 2 {
 		var state string
 		if _, err := fmt.Fscan(out, &state); err != nil {
 			t.Fatal(err)
 		}
-		table.Kick(slog.New(slog.DiscardHandler), pid, 7)
-		if time.Sleep(5 * liftPoll); table.Check(pid, 7) == nil {
+		table.kick(pid, 7)
+		if time.Sleep(5 * liftPoll); table.check(pid, 7) == nil {
 			t.Errorf("the bar has ended while %s", state)
 		}
 		if _, err := fmt.Fprintln(in); err != nil {
 			t.Fatal(err)
 		}
 	}
-	harness.Eventually(t, "the bar ends", func() bool { return table.Check(pid, 7) == nil })
+	harness.Eventually(t, "the bar ends", func() bool { return table.check(pid, 7) == nil })
 	if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
 		t.Error(err)
 	}

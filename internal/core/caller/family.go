@@ -1,4 +1,4 @@
-package dotlock
+package caller
 
 import (
 	"fmt"
@@ -7,9 +7,8 @@ import (
 	"strings"
 )
 
-// ActsFor reports whether a thread belongs to the owner's process or to a descendant. All
-// threads outside the mount's PID namespace have the ID 0, and count as one process.
-func ActsFor(thread, owner uint32) bool {
+// ActsFor implements Processes.
+func (Proc) ActsFor(thread, owner uint32) bool {
 	if thread == owner {
 		return true
 	}
@@ -23,11 +22,16 @@ func ActsFor(thread, owner uint32) bool {
 	return false
 }
 
-// processOf returns zeros for a thread that has ended.
+// processOf returns zeros for a thread that has ended. procfs has the parent only from stat, which
+// blocks during execve.
 func processOf(thread uint32) (process, parent uint32) {
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
+	return parseStatus(string(status))
+}
+
+func parseStatus(status string) (process, parent uint32) {
 	field := func(name string) uint32 {
-		_, rest, _ := strings.Cut(string(status), "\n"+name+":\t")
+		_, rest, _ := strings.Cut(status, "\n"+name+":\t")
 		value, _, _ := strings.Cut(rest, "\n")
 		n, _ := strconv.ParseUint(value, 10, 32)
 		return uint32(n)

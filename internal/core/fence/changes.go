@@ -1,0 +1,106 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"pillarbox/cachefs"
+	"pillarbox/internal/core/fence/dotlock"
+	"pillarbox/objstore"
+)
+
+// change checks a change, runs it with the context from the check, and handles its refusal.
+func (g *Guard) change(thread uint32, v objstore.VolumeID, check func() (context.Context, error), run func(context.Context) error) error {
+	ctx, err := check()
+	if err == nil {
+		err = run(ctx)
+	}
+	return g.KickIfRefused(thread, v, err)
+}
+
+// ChangeData calls run to write, truncate or otherwise change a file's data. Run must use the given context.
+func (g *Guard) ChangeData(ctx context.Context, thread uint32, ino objstore.Ino, run func(context.Context) error) error {
+	check := func() (context.Context, error) {
+		if err := g.bars.check(thread, ino.Volume()); err != nil {
+			return nil, err
+		}
+		return g.lockFiles.GuardFile(ctx, thread, ino)
+	}
+	return g.change(thread, ino.Volume(), check, run)
+}
+
+// CreateFunc is cachefs.FS.Create or CreateExempt.
+type CreateFunc func(*cachefs.FS, context.Context, objstore.Create) (objstore.Attr, *cachefs.Handle, error)
+
+// Create creates a regular file, with the flags of open(2).
+func (g *Guard) Create(ctx context.Context, thread, flags uint32, c objstore.Create, create CreateFunc) (a objstore.Attr, h *cachefs.Handle, err error) {
+	// A barred process would leave a lock file behind that it cannot write, and others would wait two minutes for it.
+	check := func() (context.Context, error) { return ctx, g.bars.check(thread, c.Parent.Volume()) }
+	open := func(ctx context.Context, marked objstore.Create) (a objstore.Attr, err error) {
+		a, h, err = create(g.fs, ctx, marked)
+		return a, err
+	}
+	err = g.change(thread, c.Parent.Volume(), check, func(ctx context.Context) (err error) {
+		a, err = g.lockFiles.Create(ctx, thread, flags, c, open)
+		return err
+	})
+	return a, h, err
+}
+
+// Link is cachefs.FS.Link for a thread.
+func (g *Guard) Link(ctx context.Context, thread uint32, c objstore.Link) (objstore.Attr, error) {
+	return g.lockFiles.Link(ctx, thread, c)
+}
+
+// Remove unlinks a file.
+func (g *Guard) Remove(ctx context.Context, thread uint32, c objstore.Remove) error {
+	check := func() (context.Context, error) { return g.checkName(ctx, thread, c.Parent, c.Name) }
+	return g.change(thread, c.Parent.Volume(), check, func(ctx context.Context) error { return g.lockFiles.Remove(ctx, thread, c) })
+}
+
+// Rename is cachefs.FS.Rename for a thread.
+func (g *Guard) Rename(ctx context.Context, thread uint32, c objstore.Rename) error {
+	check := func() (context.Context, error) {
+		ctx, err := g.checkName(ctx, thread, c.NewParent, c.NewName)
+		if err != nil {
+			g.lockFiles.RenameRefused(thread, dotlock.Name{Dir: c.OldParent, Name: c.OldName})
+		}
+		return ctx, err
+	}
+	return g.change(thread, c.OldParent.Volume(), check, func(ctx context.Context) error { return g.lockFiles.Rename(ctx, thread, c) })
+}
+
+// checkName returns the context for removing or replacing a name. A fenced process may do that
+// only to lock files and to Maildir messages, which need no lock. A barred one is limited to its own messages.
+func (g *Guard) checkName(ctx context.Context, thread uint32, dir objstore.Ino, name string) (context.Context, error) {
+	v := dir.Volume()
+	barred := g.bars.check(thread, v)
+	if _, tracked := g.files.in(v); !tracked && barred == nil || strings.HasSuffix(name, "lock") {
+		return ctx, nil
+	}
+	pinned := g.fs.Pin(ctx, v) // first, because only this change may reveal that the lease has ended
+	fenced := cmp.Or(barred, g.files.check(thread, v, anyFile))
+	if fenced == nil {
+		return pinned, nil
+	}
+	switch part, err := g.fs.NameAmong(ctx, dir, "tmp", "new", "cur"); {
+	case err != nil || part == "tmp":
+		return ctx, err
+	case part != "" && (barred == nil || g.mayRollBack(ctx, thread, dir, name)):
+		return ctx, nil
+	}
+	return nil, fenced
+}
+
+// mayRollBack reports whether a message can be a barred process's own delivery or copy. The process
+// must change no other message, because it may match other hosts' index records to the wrong files.
+func (g *Guard) mayRollBack(ctx context.Context, thread uint32, dir objstore.Ino, name string) bool {
+	// Dovecot's names have the form SECONDS.M<microseconds>P<process>.HOST.
+	if strings.Contains(name, fmt.Sprintf("P%d.", g.callers.OwnPID(thread))) {
+		return true
+	}
+	a, err := g.fs.Lookup(ctx, dir, name)
+	return err == nil && a.Nlink > 1 // a copy is a link, and keeps the original's name
+}
