@@ -26,6 +26,7 @@ type config struct {
 	Affinity float64 // the probability that a worker uses its host's own account
 
 	StallsOnly bool // see injectStalls
+	UIDList    bool // see runUIDList
 	Bucket     bool // see bucketAdmin
 
 	Admin adminPlan // zero in a run whose faults all heal
@@ -68,6 +69,8 @@ func drawConfig(seed uint64) config {
 		c.planAdmin(stream(seed, "plan"))
 	case seed%stallsEvery == 0:
 		c.StallsOnly, c.Timeout, c.StandbyOSDs = true, 30*time.Second, 0
+	case seed%uidListEvery == 0:
+		c.planUIDList()
 	}
 	return c
 }

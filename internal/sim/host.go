@@ -40,6 +40,10 @@ func (h *host) start() {
 	p := s.startProcess(name, opt)
 	p.stopTiering = p.stack.Load().StartTiering(p.ctx)
 	h.proc.Store(p)
+	if s.cfg.UIDList {
+		h.startDovecot(p)
+		return
+	}
 	for i := range s.cfg.Workers {
 		w := s.newWorker(p, i)
 		h.workers.Go(func() {

@@ -57,6 +57,7 @@ type simulation struct {
 	trace *trace
 	net   *simnet.Network
 	model *model
+	uids  uidModel
 
 	first       *objstore.Map
 	monitor     *mon.Monitor
@@ -101,6 +102,8 @@ func (s *simulation) run() {
 		s.runBucketAdmin()
 	case s.opt.Seed%adminEvery == 0:
 		s.runAdmin()
+	case s.cfg.UIDList:
+		s.runUIDList()
 	default:
 		s.runFaults()
 	}

@@ -37,6 +37,7 @@ var (
 // fixedSeeds run in 'make test'.
 var fixedSeeds = []uint64{
 	1, 2, 3, 4, 5, 6,
+	11, 22, // two hosts on one UID list
 	13,    // only short stalls
 	23,    // backups during an outage lack mail that has moved into the bucket
 	46,    // a drill
@@ -62,6 +63,9 @@ var rarePaths string
 //
 //go:embed testdata/admin-steps
 var adminSteps string
+
+// fencingSteps lists what Dovecot must meet in the fixed seeds.
+const fencingSteps = "a session is killed\na barred process is refused\n"
 
 // result is what the simulator writes to result.json.
 type result struct {
@@ -98,7 +102,7 @@ func TestSchedules(t *testing.T) {
 	if err := running.Wait(); err != nil {
 		t.Error(err)
 	}
-	for prefix, required := range map[string]string{"rare path: ": rarePaths, "admin: ": adminSteps} {
+	for prefix, required := range map[string]string{"rare path: ": rarePaths, "admin: ": adminSteps, "fencing: ": fencingSteps} {
 		for line := range strings.Lines(required) {
 			if what := prefix + strings.TrimSpace(line); *firstSeed == "" && summary.reached[what] == 0 {
 				t.Errorf("no fixed seed reaches this any more: %s", what)
