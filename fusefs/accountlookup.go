@@ -14,7 +14,7 @@ import (
 
 // lookupAboveAccounts does not wait for a stalled account under the domain's lock. After a mkdir
 // has queued for that lock, the lookups of other accounts would queue too.
-func (r restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out *fuse.EntryOut) fuse.Status {
+func (r *restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out *fuse.EntryOut) fuse.Status {
 	if maildir.IsLockName(at.Name) || !r.restarts.MayRestart(in.Pid) {
 		return r.measured.Lookup(nil, in, at.Name, out)
 	}
@@ -45,7 +45,7 @@ func (r restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out 
 }
 
 // isAccount reports whether a name is an account. It does not ask the account's placement group.
-func (r *raw) isAccount(ctx context.Context, at restart.Name) bool {
+func (r *restarting) isAccount(ctx context.Context, at restart.Name) bool {
 	page, err := r.fs.ReadDirRange(ctx, objstore.DirRange{Dir: objstore.Ino(at.Dir), From: at.Name, Prefix: at.Name, Limit: 1})
 	return err == nil && len(page.Entries) > 0 && page.Entries[0].Name == at.Name && page.Entries[0].Ino.IsVolumeRoot()
 }
@@ -56,12 +56,15 @@ const lockProbeWait = 100 * time.Millisecond
 // isLocked reports whether the kernel holds a directory's lock. A path walk revalidates a cached
 // name without that lock, and should not restart: ESTALE would make the kernel drop the name, which
 // breaks getcwd and the mounts below it.
-func (r *raw) isLocked(dir uint64) bool {
+func (r *restarting) isLocked(dir uint64) bool {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		r.notifier.EntryNotify(dir, ".pillarbox-lock-probe") // takes the lock, also for an absent name
+		r.cache.DropName(objstore.Ino(dir), ".pillarbox-lock-probe") // takes the lock, also for an absent name
 	}()
-	waitAtMost(lockProbeWait, done)
+	select {
+	case <-done:
+	case <-time.After(lockProbeWait):
+	}
 	return !wait.Closed(done)
 }

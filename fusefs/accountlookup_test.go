@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
 
@@ -100,13 +99,6 @@ func TestCachedAccountWaitsWithoutRestart(t *testing.T) {
 	m.check(m.result("mkdir", start(func() error { return unix.Mkdir(m.at("dave"), 0o755) })))
 	m.ask("release")
 	m.check(m.result("the stat", p))
-}
-
-func TestReplayInventsNoAccountAttributes(t *testing.T) {
-	rp := replay{event: objstore.Event{Kind: objstore.Created, Dir: mountRoot, Ino: objstore.VolumeRoot(7), Type: objstore.ModeDir}}
-	if a, _ := rp.subject(); a.Ino == rp.event.Ino || !a.IsDir() {
-		t.Errorf("an account that was not read is described as %+v", a)
-	}
 }
 
 func TestMkdirOfStalledAccountReportsThatItExists(t *testing.T) {

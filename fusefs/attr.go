@@ -2,123 +2,41 @@ package fusefs
 
 import (
 	"context"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/journal"
+	"pillarbox/fusefs/internal/kernelcache"
+	"pillarbox/fusefs/internal/wire"
 	"pillarbox/internal/core/fence/dotlock"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 )
 
-const blockSize = 4096
-
-// generation of every inode: numbers are never reused.
-const generation = 1
-
-// fillAttr copies attributes to their wire form.
-func fillAttr(a *objstore.Attr, out *fuse.Attr) {
-	out.Ino = uint64(a.Ino)
-	out.Mode = a.Mode
-	out.Nlink = a.Nlink
-	out.Uid, out.Gid = a.Uid, a.Gid
-	out.Rdev = a.Rdev
-	out.Size = a.Size
-	out.Blocks = a.Blocks
-	out.Blksize = blockSize
-	out.Atime, out.Atimensec = splitTime(a.Atime)
-	out.Mtime, out.Mtimensec = splitTime(a.Mtime)
-	out.Ctime, out.Ctimensec = splitTime(a.Ctime)
-}
-
-// splitTime gives the kernel's two fields; before 1970 the seconds are negative.
-func splitTime(ns int64) (sec uint64, nsec uint32) {
-	t := time.Unix(0, ns)
-	return uint64(t.Unix()), uint32(t.Nanosecond())
-}
-
-// fillEntry is the reply that makes the kernel know a name and its attributes, learned while l
-// was. keep says that a directory's attributes may be kept.
-func (r *raw) fillEntry(l lent, a *objstore.Attr, keep bool, out *fuse.EntryOut) {
-	r.handles.journal.watches.add(a.Ino.Volume())
-	out.NodeId = uint64(a.Ino)
-	out.Generation = generation
-	fillAttr(a, &out.Attr)
-	if a.IsDir() && l.loan != 0 {
-		// Invalidating this name would break getcwd and mounts below it, so it expires instead.
-		r.shown.add(l.name, r.dirTimeout)
-		out.SetEntryTimeout(r.keep(l, l.vol, func(*keptVolume) {}))
-	} else if dotlock.IsLock(l.name.name, a) {
-		if r.guard.HoldsLockFile(a.Ino) { // only a lookup notices that a lock is stale
-			out.SetEntryTimeout(min(r.keepsName(l), lentTimeout))
-		}
-	} else {
-		out.SetEntryTimeout(r.keepsName(l))
-	}
-	out.SetAttrTimeout(r.attrTimeout(l, a, keep))
-}
-
-func (r *raw) attrTimeout(l lent, a *objstore.Attr, keep bool) time.Duration {
-	r.events.accessed(a.Ino)
+// fillEntry is the reply that makes the kernel know a name and its attributes, which were read after t.
+func (r *raw) fillEntry(t kernelcache.Ticket, a *objstore.Attr, out *fuse.EntryOut) {
+	r.handles.journal.Watches.Add(a.Ino.Volume())
+	wire.FillEntry(a, out)
 	switch {
-	case r.guard.Covers(a.Ino): // guardStat must see every call
-		return 0
-	case !a.IsDir():
-		return r.keeps(l, a.Ino)
-	case keep:
-		return min(r.keeps(l, a.Ino), r.dirTimeout)
+	case a.IsDir():
+		out.SetEntryTimeout(r.cache.DirNameTimeout(t))
+	case !dotlock.IsLock(t.Name, a):
+		out.SetEntryTimeout(r.cache.NameTimeout(t))
+	case r.guard.HoldsLockFile(a.Ino):
+		out.SetEntryTimeout(r.cache.LockNameTimeout(t))
 	}
-	return 0
+	if r.sendAttrs(a.Ino) {
+		out.SetAttrTimeout(r.cache.AttrTimeout(t, a))
+	}
 }
 
-// lent is a volume of a store that other hosts change, by the loan under which this one alone
-// knew it at some moment; 0: others may have.
-type lent struct {
-	vol  objstore.VolumeID
-	loan uint64
-	name dirName // that the kernel is told of; none: of an inode alone
-
-	drops uint64 // keptDirs.drops at that moment
-	peek  bool   // the kernel may keep nothing
-}
-
-// lent is asked for before what the kernel is to be told: of an inode, or of a name in it.
-func (r *raw) lent(ino objstore.Ino, name string) lent {
-	l := lent{vol: ino.Volume(), name: dirName{ino, name}}
-	if r.shared {
-		l.loan, l.drops = r.fs.Loan(l.vol), r.keptDirs.drops.Load()
-	}
-	return l
-}
-
-// keeps is for how long the kernel may keep the attributes of an inode that were learned since l.
-func (r *raw) keeps(l lent, ino objstore.Ino) time.Duration {
-	return r.keep(l, ino.Volume(), func(k *keptVolume) { k.inos[ino] = struct{}{} })
-}
-
-// keepsName is the same of a name, or that there is none.
-func (r *raw) keepsName(l lent) time.Duration {
-	return r.keep(l, l.vol, func(k *keptVolume) { k.names[l.name] = struct{}{} })
-}
-
-func (r *raw) keep(l lent, vol objstore.VolumeID, note func(*keptVolume)) time.Duration {
-	if !r.shared {
-		return r.timeout
-	}
-	if l.loan == 0 || l.vol != vol {
-		return 0
-	}
-	if r.leaving.Load() {
-		return 0
-	}
-	// The loan is not given back before this is forgotten, unless it was given back already.
-	r.kept.add(vol, lentTimeout+onTheWay, note)
-	if r.fs.Loan(vol) != l.loan || r.leaving.Load() {
-		return 0
-	}
-	return lentTimeout
+// sendAttrs precedes each reply with an inode's attributes. Those of a fenced file are not
+// cacheable, because guardStat must see every call.
+func (r *raw) sendAttrs(ino objstore.Ino) (cacheable bool) {
+	r.events.Accessed(ino)
+	return !r.guard.Covers(ino)
 }
 
 // GetAttr implements fuse.RawFileSystem.
@@ -129,23 +47,15 @@ func (r *raw) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) 
 	}
 	// A read or a seek has sent the request, and programs take EAGAIN for "no data yet". Postfix
 	// seeks in an mbox, and bounces mail at EIO. Dovecot takes ESTALE for a deleted file.
-	if h := r.handles.find(in.Fh()); h != nil && h.record.has(flagWritable) && !r.callers.Identify(in.Pid).IsDovecot() {
-		return statusStale
+	if h := r.handles.find(in.Fh()); h != nil && h.record.Has(journal.Writable) && !r.callers.Identify(in.Pid).IsDovecot() {
+		return wire.Stale
 	}
 	return fuse.EIO
 }
 
-// keepKernelAttrs makes the kernel ignore the attributes in the pending responses for a cached
-// inode. All threads share the kernel's copy, and chmod checks its owner without a request.
-func (r *raw) keepKernelAttrs(ino objstore.Ino) { r.notifier.InodeNotify(uint64(ino), -1, 0) }
-
 func (r *raw) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
-	if st, ok := r.getAttrAgain(in, out); ok {
-		return st
-	}
-	before := r.dirs.slot(in.NodeId).now()
-	ctx, l := r.beginRead(&in.InHeader, "")
-	a, err := r.fs.GetAttr(ctx, objstore.Ino(in.NodeId))
+	t := r.cache.BeginStat(objstore.Ino(in.NodeId))
+	a, err := r.fs.GetAttr(r.ctx, objstore.Ino(in.NodeId))
 	if err != nil {
 		r.guard.StatFailed(in.Pid, objstore.Ino(in.NodeId), err)
 		return r.status(opGetAttr, &in.InHeader, err)
@@ -156,11 +66,10 @@ func (r *raw) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if st := r.guardStat(in); !st.Ok() {
 		return st
 	}
-	r.publish(ctx, in.Pid, &a)
-	fillAttr(&a, &out.Attr)
-	out.SetTimeout(r.attrTimeout(l, &a, before.unchanged()))
-	if r.shared && a.IsDir() && before.unchanged() && r.keepsDir(l, a.Ino) {
-		out.SetTimeout(r.dirTimeout)
+	r.cache.Sizes.Publish(r.ctx, in.Pid, &a)
+	wire.FillAttr(&a, &out.Attr)
+	if r.sendAttrs(a.Ino) {
+		out.SetTimeout(r.cache.GetAttrTimeout(t, &a))
 	}
 	return fuse.OK
 }
@@ -182,9 +91,6 @@ func (r *raw) guardStat(in *fuse.GetAttrIn) fuse.Status {
 
 // SetAttr implements fuse.RawFileSystem.
 func (r *raw) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	if ev := r.events.repeated(&in.InHeader); ev != nil {
-		return r.setAttrAgain(ev, in, out)
-	}
 	st := fuse.OK
 	var h *handle
 	if fh, ok := in.GetFh(); ok {
@@ -216,7 +122,7 @@ func (r *raw) setAttr(ctx context.Context, h *handle, in *fuse.SetAttrIn, out *f
 		h.beginWrite()
 		defer h.endWrite()
 	}
-	before, l := r.dirs.slot(in.NodeId).now(), r.lent(objstore.Ino(in.NodeId), "")
+	ticket := r.cache.BeginStat(objstore.Ino(in.NodeId))
 	c := objstore.SetAttr{Ino: objstore.Ino(in.NodeId)}
 	if m, ok := in.GetMode(); ok {
 		c.Set, c.Mode = c.Set|objstore.SetMode, m
@@ -228,7 +134,7 @@ func (r *raw) setAttr(ctx context.Context, h *handle, in *fuse.SetAttrIn, out *f
 		c.Set, c.Gid = c.Set|objstore.SetGid, g
 	}
 	if c.Set&(objstore.SetMode|objstore.SetUid|objstore.SetGid) != 0 {
-		defer r.access.advance(c.Ino)
+		defer r.cache.AccessChanged(c.Ino)
 	}
 	if n, ok := in.GetSize(); ok {
 		c.Set, c.Size = c.Set|objstore.SetSize, n
@@ -246,14 +152,16 @@ func (r *raw) setAttr(ctx context.Context, h *handle, in *fuse.SetAttrIn, out *f
 	// which it has no flag to tell: before fallocate and copy_file_range by who
 	// may not keep them, and for a chown that names neither owner nor group.
 	drop := in.Valid&fuse.FATTR_KILL_SUIDGID != 0 || c.Set == 0
-	a, err := r.forceReply(&in.InHeader, c.Ino, c.Set&objstore.SetSize != 0, func() (objstore.Attr, error) {
+	a, err := r.cache.Sizes.ForceReply(in.Pid, c.Ino, c.Set&objstore.SetSize != 0, func() (objstore.Attr, error) {
 		return r.fs.SetAttr(ctx, c, drop, cachefs.Caller{Uid: in.Caller.Uid, Gid: in.Caller.Gid})
 	})
 	if err != nil {
 		return err
 	}
-	fillAttr(&a, &out.Attr)
-	out.SetTimeout(r.attrTimeout(l, &a, before.unchanged()))
+	wire.FillAttr(&a, &out.Attr)
+	if r.sendAttrs(a.Ino) {
+		out.SetTimeout(r.cache.AttrTimeout(ticket, &a))
+	}
 	return nil
 }
 
@@ -264,8 +172,8 @@ func (r *raw) StatFs(_ <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) 
 		return r.status(opStatFs, in, err)
 	}
 	*out = fuse.StatfsOut{
-		Bsize: blockSize, Frsize: blockSize, NameLen: objstore.MaxName,
-		Blocks: st.Total / blockSize, Bfree: st.Free / blockSize, Bavail: st.Avail / blockSize,
+		Bsize: wire.BlockSize, Frsize: wire.BlockSize, NameLen: objstore.MaxName,
+		Blocks: st.Total / wire.BlockSize, Bfree: st.Free / wire.BlockSize, Bavail: st.Avail / wire.BlockSize,
 		Files: st.Files, Ffree: st.FilesFree,
 	}
 	return fuse.OK

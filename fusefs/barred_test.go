@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"pillarbox/fusefs/internal/wire"
 	"pillarbox/internal/core/caller"
 	"pillarbox/internal/core/maildir"
 )
@@ -44,7 +45,7 @@ func TestLockOfFailedHandleBarsDovecot(t *testing.T) {
 	agent := m.host.Start(caller.Agent)
 	file, fh := m.createFile(agent.PID, "log")
 	m.handles.find(fh).Failed = true
-	if st := m.server.SetLk(nil, &fuse.LkIn{InHeader: file, Fh: fh}); st != statusStale {
+	if st := m.server.SetLk(nil, &fuse.LkIn{InHeader: file, Fh: fh}); st != wire.Stale {
 		t.Errorf("the lock: %v", st)
 	}
 	create := fuse.CreateIn{InHeader: requestHeader(agent.PID, fuse.FUSE_ROOT_ID)}

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"unsafe"
 
-	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"pillarbox/fusefs/internal/conn"
+	"pillarbox/fusefs/internal/journal"
 )
 
 // Connection is the part of a mount that outlives the process that serves it.
@@ -46,7 +46,7 @@ func connect(point string, o Options) (_ *Connection, err error) {
 		return nil, fmt.Errorf("open /dev/fuse: %w", err)
 	}
 	c := &Connection{Device: os.NewFile(uintptr(fd), "/dev/fuse")}
-	if c.Journal, err = createJournal(); err != nil {
+	if c.Journal, err = journal.Create(); err != nil {
 		return nil, errors.Join(err, c.Device.Close())
 	}
 	// With default_permissions the kernel checks access, including supplementary groups.
@@ -56,7 +56,7 @@ func connect(point string, o Options) (_ *Connection, err error) {
 	if err := mountLabeled(data, o.SELinuxContext, mount); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	if err = c.negotiate(o); err == nil {
+	if c.Init, c.MaxWrite, err = conn.Negotiate(c.Device, o.serverOptions()); err == nil {
 		c.Dev, err = Device(point)
 	}
 	if err != nil {
@@ -65,74 +65,16 @@ func connect(point string, o Options) (_ *Connection, err error) {
 	return c, nil
 }
 
-func (c *Connection) negotiate(o Options) error {
-	request := make([]byte, unix.Getpagesize()*2)
-	n, err := c.Device.Read(request)
-	if err != nil {
-		return fmt.Errorf("read the FUSE INIT request: %w", err)
-	}
-	reply, agreed, err := dryInit(request[:n], o)
-	if err != nil {
-		return err
-	}
-	if _, err := c.Device.Write(reply); err != nil {
-		return fmt.Errorf("answer the FUSE INIT request: %w", err)
-	}
-	in := decode[fuse.InitIn](request[:n])
-	in.Flags, in.Flags2 = agreed.Flags, agreed.Flags2
-	c.Init, c.MaxWrite = encode(in), agreed.MaxWrite
-	return nil
-}
-
 // Check returns an error if this program cannot serve the connection with these options.
 func (c *Connection) Check(o Options) error {
-	_, offered, err := dryInit(c.Init, o.withDefaults())
+	if err := conn.CheckFeatures(c.Init, c.MaxWrite, o.withDefaults().serverOptions()); err != nil {
+		return err
+	}
+	j, err := journal.Map(c.Journal)
 	if err != nil {
 		return err
 	}
-	if in := decode[fuse.InitIn](c.Init); offered.Flags64() != in.Flags64() || offered.MaxWrite < c.MaxWrite {
-		return fmt.Errorf("the mount uses FUSE features %#x, but this program supports only %#x of them; unmount and mount again", in.Flags64(), offered.Flags64())
-	}
-	j, err := mapJournal(c.Journal)
-	if err != nil {
-		return err
-	}
-	return j.unmap()
-}
-
-// dryInit returns go-fuse's reply to an INIT request.
-func dryInit(request []byte, o Options) (reply []byte, agreed *fuse.InitOut, err error) {
-	s, err := newServer(fuse.NewDefaultRawFileSystem(), request, o)
-	if err != nil {
-		return nil, nil, err
-	}
-	s.discard()
-	return s.initReply, decode[fuse.InitOut](s.initReply[outHeaderSize:]), nil
-}
-
-const outHeaderSize = 16
-
-// message is a structure of the FUSE protocol.
-type message interface {
-	fuse.InHeader | fuse.OutHeader | fuse.InitIn | fuse.InitOut | fuse.LkIn | fuse.GetAttrIn
-}
-
-// decode treats missing bytes as zeros, because older kernels send shorter structures.
-func decode[T message](b []byte) *T {
-	m := new(T)
-	copy(memoryOf(m), b)
-	return m
-}
-
-func encode[T message](m *T) []byte { return slices.Clone(memoryOf(m)) }
-
-func memoryOf[T message](m *T) []byte {
-	return unsafe.Slice((*byte)(unsafe.Pointer(m)), unsafe.Sizeof(*m))
-}
-
-// errorReply answers a request with an errno, or with success and no data for 0.
-func errorReply(unique uint64, errno unix.Errno) []byte {
-	return encode(&fuse.OutHeader{Length: outHeaderSize, Status: -int32(errno), Unique: unique})
+	return j.Unmap()
 }
 
 // disablePoll makes the kernel learn that the mount does not implement POLL. Otherwise a

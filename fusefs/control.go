@@ -4,26 +4,13 @@ import (
 	"errors"
 	"os"
 
-	"golang.org/x/sys/unix"
+	"pillarbox/fusefs/internal/conn"
 )
 
 // Ended reports whether the kernel has ended the connection, or this process has closed it.
 // From then on, Dev may be the number of another mount.
 func (c *Connection) Ended() bool {
-	device, err := c.Device.SyscallConn()
-	if err != nil {
-		return true
-	}
-	ended := true // if the descriptor is closed
-	_ = device.Control(func(fd uintptr) {
-		fds := []unix.PollFd{{Fd: int32(fd)}}
-		_, err := unix.Poll(fds, 0)
-		for errors.Is(err, unix.EINTR) {
-			_, err = unix.Poll(fds, 0)
-		}
-		ended = fds[0].Revents&unix.POLLERR != 0
-	})
-	return ended
+	return conn.Ended(c.Device)
 }
 
 // WriteControl writes to a file in /sys whose path contains the mount's device number.

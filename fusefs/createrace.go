@@ -7,6 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/kernelcache"
+	"pillarbox/fusefs/internal/wire"
 	"pillarbox/objstore"
 )
 
@@ -27,13 +29,13 @@ func (r *raw) createOrOpen(in *fuse.CreateIn, name string, out *fuse.CreateOut) 
 		case err != nil:
 			return r.status(opCreate, &in.InHeader, err)
 		case !isOwnFile(&a, in.Uid):
-			return statusStale // the kernel looks the name up again, and checks its type and permissions
+			return wire.Stale // the kernel looks the name up again, and checks its type and permissions
 		}
-		if st := r.openExisting(in, a.Ino, out); st != statusStale && st != fuse.ENOENT {
+		if st := r.openExisting(in, a.Ino, out); st != wire.Stale && st != fuse.ENOENT {
 			return st
 		}
 	}
-	return statusStale
+	return wire.Stale
 }
 
 // isOwnFile reports whether a user may certainly open a file in any mode. The kernel checks no
@@ -49,7 +51,7 @@ func (r *raw) openExisting(in *fuse.CreateIn, ino objstore.Ino, out *fuse.Create
 	if st := r.Open(nil, &fuse.OpenIn{InHeader: header, Flags: in.Flags}, &out.OpenOut); !st.Ok() {
 		return st
 	}
-	a, err := r.forceReply(&header, ino, false, func() (a objstore.Attr, err error) {
+	a, err := r.cache.Sizes.ForceReply(in.Pid, ino, false, func() (a objstore.Attr, err error) {
 		if in.Flags&unix.O_TRUNC == 0 {
 			return r.fs.GetAttr(r.ctx, ino)
 		}
@@ -63,6 +65,6 @@ func (r *raw) openExisting(in *fuse.CreateIn, ino objstore.Ino, out *fuse.Create
 		r.Release(nil, &fuse.ReleaseIn{InHeader: header, Fh: out.Fh, Flags: in.Flags})
 		return r.status(opCreate, &header, r.guard.KickIfRefused(in.Pid, ino.Volume(), err))
 	}
-	r.fillEntry(lent{}, &a, false, &out.EntryOut)
+	r.fillEntry(kernelcache.Ticket{}, &a, &out.EntryOut)
 	return fuse.OK
 }

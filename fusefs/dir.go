@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/kernelcache"
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
@@ -20,30 +21,23 @@ func (r *raw) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fus
 
 // lookup returns EINTR, which must not reach the kernel, if wait ends first.
 func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	if ev := r.events.repeated(in); ev != nil {
-		return r.lookupAgain(ev, in, name, out)
-	}
 	if name == "." || name == ".." {
 		return r.lookupDot(in, name, out)
 	}
 	dir := objstore.Ino(in.NodeId)
-	before := r.dirs.any.now()
-	ctx, l := r.beginRead(in, name)
-	if l.peek {
-		wait = ctx
-	}
+	t := r.cache.BeginLookup(dir, name)
 	a, err := r.guard.Lookup(wait, dir, name)
 	if err != nil && wait.Err() != nil {
 		return fuse.EINTR
 	}
-	keep := r.shared && !l.peek && err == nil && a.IsDir()
-	if keep {
-		// Who takes the name away after this waits for it, and who did before is seen.
-		r.shown.add(dirName{dir, name}, r.dirTimeout)
-		a, err = r.fs.Lookup(r.ctx, dir, name)
+	if err == nil && a.IsDir() {
+		var again bool
+		if t, again = r.cache.ReserveDirName(t); again {
+			a, err = r.fs.Lookup(r.ctx, dir, name)
+		}
 	}
 	if errors.Is(err, objstore.NotFound) {
-		out.SetEntryTimeout(r.keepsName(l))
+		out.SetEntryTimeout(r.cache.NameTimeout(t))
 		return fuse.OK
 	}
 	if err != nil {
@@ -54,12 +48,10 @@ func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *
 	if closed && in.Uid != 0 {
 		return fuse.EAGAIN // some delivery agents bounce mail at the kernel's EACCES
 	}
-	r.publish(ctx, in.Pid, &a)
-	r.fillEntry(l, &a, before.unchanged(), out)
+	r.cache.Sizes.Publish(r.ctx, in.Pid, &a)
+	r.fillEntry(t, &a, out)
 	if closed {
 		out.SetEntryTimeout(0) // the next caller may not be root
-	} else if keep && a.IsDir() && r.fs.Leased(dir.Volume()) {
-		out.SetEntryTimeout(r.dirTimeout)
 	}
 	return fuse.OK
 }
@@ -80,18 +72,15 @@ func (r *raw) Symlink(_ <-chan struct{}, in *fuse.InHeader, target, name string,
 }
 
 func (r *raw) make(op op, in *fuse.InHeader, c objstore.Create, out *fuse.EntryOut) fuse.Status {
-	if ev := r.events.repeated(in); ev != nil {
-		return r.createAgain(ev, out)
-	}
-	defer r.dirs.change(in.NodeId, in.NodeId)()
+	defer r.beginChange(in.NodeId).End()
 	c.Parent = objstore.Ino(in.NodeId)
 	c.Uid, c.Gid = in.Uid, in.Gid
-	l := r.lent(c.Parent, c.Name)
+	t := r.cache.BeginCreate(c.Parent, c.Name)
 	a, err := r.fs.Make(r.ctx, c)
 	if err != nil {
 		return r.status(op, in, err)
 	}
-	r.fillEntry(l, &a, true, out)
+	r.fillEntry(t, &a, out)
 	return fuse.OK
 }
 
@@ -106,16 +95,16 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 	defer r.writers.changeNames()()
 	c := objstore.Link{Ino: objstore.Ino(in.Oldnodeid), Parent: objstore.Ino(in.NodeId), Name: name}
 	if c.Ino.Volume() != c.Parent.Volume() {
-		copied, err := r.copyForLink(c)
+		copied, err := copyForLink(r.ctx, r.fs, r.cache, c)
 		if err != nil {
 			return r.status(opLink, &in.InHeader, err)
 		}
 		defer copied.Release()
 		c.Ino = copied.Ino()
 	}
-	defer r.dirs.change(in.NodeId, in.NodeId)()
-	l := r.lent(objstore.Ino(in.NodeId), name)
-	a, err := r.forceReply(&in.InHeader, c.Ino, false, func() (objstore.Attr, error) { return r.guard.Link(r.withCopySync(in.Pid), in.Pid, c) })
+	defer r.beginChange(in.NodeId).End()
+	t := r.cache.BeginCreate(objstore.Ino(in.NodeId), name)
+	a, err := r.cache.Sizes.ForceReply(in.Pid, c.Ino, false, func() (objstore.Attr, error) { return r.guard.Link(r.withCopySync(in.Pid), in.Pid, c) })
 	if errors.Is(err, objstore.Unavailable) && !r.shared {
 		// The link was applied but not shipped, and a retry would duplicate the message.
 		// In a cluster the name might be another host's, so it stays.
@@ -127,7 +116,7 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 	if err != nil {
 		return r.status(opLink, &in.InHeader, err)
 	}
-	r.fillEntry(l, &a, true, out)
+	r.fillEntry(t, &a, out)
 	return fuse.OK
 }
 
@@ -138,20 +127,14 @@ func (r *raw) withCopySync(pid uint32) context.Context {
 
 // Unlink implements fuse.RawFileSystem.
 func (r *raw) Unlink(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	if r.events.repeated(in) != nil {
-		return fuse.OK
-	}
 	defer r.writers.changeNames()()
-	defer r.dirs.change(in.NodeId, in.NodeId)()
+	defer r.beginChange(in.NodeId).End()
 	return r.status(opUnlink, in, r.guard.Remove(r.ctx, in.Pid, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name}))
 }
 
 // Rmdir implements fuse.RawFileSystem.
 func (r *raw) Rmdir(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	if r.events.repeated(in) != nil {
-		return fuse.OK
-	}
-	defer r.dirs.change(in.NodeId, in.NodeId)()
+	defer r.beginChange(in.NodeId).End()
 	return r.status(opRmdir, in, r.fs.Remove(r.ctx, objstore.Remove{Parent: objstore.Ino(in.NodeId), Name: name, Dir: true}))
 }
 
@@ -160,39 +143,17 @@ func (r *raw) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName stri
 	if in.Flags&^(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE) != 0 {
 		return fuse.EINVAL
 	}
-	if ev := r.events.repeated(&in.InHeader); ev != nil {
-		return r.renameAgain(ev)
-	}
-	defer r.writers.changeNames()()
-	defer r.dirs.change(in.NodeId, in.Newdir)()
-	if r.shared {
-		from, to := dirName{objstore.Ino(in.NodeId), oldName}, dirName{objstore.Ino(in.Newdir), newName}
-		note := func() {
-			r.shown.moved(from, to, r.dirTimeout)
-			if in.Flags&unix.RENAME_EXCHANGE != 0 {
-				r.shown.moved(to, from, r.dirTimeout)
-			}
-		}
-		note()
-		defer note()
-	} else if in.NodeId != in.Newdir && objstore.Ino(in.NodeId).Volume() == objstore.RootVolume {
-		defer r.dropListing(objstore.Ino(in.NodeId), oldName) // after an exchange
-		defer r.dropListing(objstore.Ino(in.Newdir), newName)
-	}
-	return r.status(opRename, &in.InHeader, r.guard.Rename(r.withCopySync(in.Pid), in.Pid, objstore.Rename{
+	c := objstore.Rename{
 		OldParent: objstore.Ino(in.NodeId), OldName: oldName,
 		NewParent: objstore.Ino(in.Newdir), NewName: newName,
 		NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0,
 		Exchange:  in.Flags&unix.RENAME_EXCHANGE != 0,
-	}))
-}
-
-// dropListing invalidates the kernel's listing of a moved account or domain, which has the old "..".
-// Renames within accounts do without this, because it would add a lookup to every delivery.
-func (r *raw) dropListing(dir objstore.Ino, name string) {
-	if a, err := r.fs.Lookup(r.ctx, dir, name); err == nil && a.IsDir() {
-		r.notifier.InodeNotify(uint64(a.Ino), 0, 0)
 	}
+	defer r.writers.changeNames()()
+	defer r.cache.BeginChange(c.OldParent, c.NewParent).End()
+	r.cache.BeforeRename(c)
+	defer r.cache.AfterRename(c)
+	return r.status(opRename, &in.InHeader, r.guard.Rename(r.withCopySync(in.Pid), in.Pid, c))
 }
 
 // OpenDir implements fuse.RawFileSystem. Listings need no handle; a kernel that
@@ -201,7 +162,7 @@ func (r *raw) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fus
 	if r.shared { // the kernel keeps no listing
 		// The handle counts the known losses: by crashes in its upper half, by expired leases in its lower.
 		dir := objstore.Ino(in.NodeId)
-		out.Fh = uint64(r.handles.journal.volume(dir.Volume()).knownLosses())<<32 | r.guard.OpenDir(in.Pid, dir)
+		out.Fh = uint64(r.handles.journal.Volume(dir.Volume()).KnownLosses())<<32 | r.guard.OpenDir(in.Pid, dir)
 		return fuse.OK
 	}
 	if r.skipOpenDir.Load() {
@@ -217,7 +178,7 @@ func (r *raw) ReleaseDir(*fuse.ReleaseIn) {}
 // FsyncDir implements fuse.RawFileSystem.
 func (r *raw) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	dir := objstore.Ino(in.NodeId)
-	if r.shared && uint32(in.Fh>>32) != r.handles.journal.volume(dir.Volume()).losses {
+	if r.shared && uint32(in.Fh>>32) != r.handles.journal.Volume(dir.Volume()).Losses() {
 		return fuse.EAGAIN
 	}
 	err := r.guard.SyncDir(r.ctx, in.Pid, dir, uint64(uint32(in.Fh)))
@@ -239,7 +200,10 @@ const (
 
 // ReadDir implements fuse.RawFileSystem.
 func (r *raw) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	ctx, _ := r.beginRead(&in.InHeader, "")
+	return r.readDir(r.ctx, in, out)
+}
+
+func (r *raw) readDir(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	err := r.list(ctx, in, out, entryGuess, false, func(e *objstore.DirEntry) bool {
 		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie})
 	})
@@ -248,15 +212,18 @@ func (r *raw) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList
 
 // ReadDirPlus implements fuse.RawFileSystem.
 func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	before := r.dirs.any.now()
-	ctx, l := r.beginRead(&in.InHeader, "")
+	return r.readDirPlus(r.ctx, in, out)
+}
+
+func (r *raw) readDirPlus(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
+	t := r.cache.BeginLookup(objstore.Ino(in.NodeId), "")
 	err := r.list(ctx, in, out, entryPlusGuess, true, func(e *objstore.DirEntry) bool {
 		// An account has no attributes here. Its placement group may be unavailable, so only its name goes out.
 		reply := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie})
 		if reply != nil && e.Attr != nil && (!e.Attr.IsDir() || !r.restarts.Moving(restart.Name{Dir: in.NodeId, Name: e.Name})) {
-			l.name.name = e.Name
-			r.publish(ctx, in.Pid, e.Attr)
-			r.fillEntry(l, e.Attr, before.unchanged(), reply)
+			t.Name = e.Name
+			r.cache.Sizes.Publish(ctx, in.Pid, e.Attr)
+			r.fillEntry(t, e.Attr, reply)
 		}
 		return reply != nil
 	})
@@ -266,10 +233,6 @@ func (r *raw) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 // list feeds add with the entries behind the request's offset until the reply is full.
 func (r *raw) list(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList, guess int, attrs bool, add func(*objstore.DirEntry) bool) error {
 	dir, after := objstore.Ino(in.NodeId), in.Offset
-	if ev := r.events.repeated(&in.InHeader); ev != nil && r.shared { // otherwise the kernel caches the listing
-		ev.list(dir, after, add)
-		return nil
-	}
 	if after < offsetDotDot {
 		a, err := r.fs.GetAttr(ctx, dir)
 		if err != nil {
@@ -313,10 +276,9 @@ func (r *raw) list(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList,
 // lookupDot is how the kernel finds its way from a file handle (exportfs) to what it does not know any
 // more. So nobody there has it open, and without a name it is only waiting to be purged.
 func (r *raw) lookupDot(in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	ctx, _ := r.beginRead(in, name)
-	a, err := r.fs.GetAttr(ctx, objstore.Ino(in.NodeId))
+	a, err := r.fs.GetAttr(r.ctx, objstore.Ino(in.NodeId))
 	if err == nil && name == ".." {
-		a, err = r.fs.GetAttr(ctx, a.Parent)
+		a, err = r.fs.GetAttr(r.ctx, a.Parent)
 	}
 	if err != nil {
 		return r.status(opLookup, in, err)
@@ -324,7 +286,7 @@ func (r *raw) lookupDot(in *fuse.InHeader, name string, out *fuse.EntryOut) fuse
 	if a.Nlink == 0 {
 		return fuse.Status(unix.ESTALE)
 	}
-	r.publish(ctx, in.Pid, &a)
-	r.fillEntry(lent{}, &a, false, out)
+	r.cache.Sizes.Publish(r.ctx, in.Pid, &a)
+	r.fillEntry(kernelcache.Ticket{}, &a, out)
 	return fuse.OK
 }

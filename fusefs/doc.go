@@ -1,29 +1,26 @@
-// Package fusefs translates the kernel's FUSE requests to cachefs and back. It
-// has no policy and no I/O of its own: what a request means for the store is
-// decided in cachefs, and what may be cached by the kernel is decided here.
+// Package fusefs translates the kernel's FUSE requests to cachefs and back. What a request means
+// for the store is decided in cachefs. docs/design/fuse.md gives the reasons for the design.
 //
-// # What the kernel may keep
+// # The path of a request
 //
-// The mount is the only way in, so names, attributes and pages stay valid until
-// the kernel itself changes them, and the timeouts are long. The kernel voids
-// what a change touches: size and times after a write, a directory's attributes
-// and listing after a change of its names, nlink and ctime after link and
-// unlink. One case it does not guard: a directory's attributes, asked for
-// before a change of its names and answered after it, would be kept although
-// they are old. Mail software finds new mail by the mtime of a directory, so
-// attributes of directories that overlap a change are not kept at all, and
-// others only for Options.DirTimeout.
+// Each layer answers a request, or passes it to the next:
 //
-// A store that other hosts change is different: what they do is pushed, and not
-// over for them before it is taken in. The kernel keeps names and attributes of
-// directories for Options.DirTimeout there, since every path begins with them, and
-// of files for a moment where the volume is lent to this host; else nothing of files but pages. Attributes are voided by a push. They go to the kernel only
-// with GETATTR, whose inode the kernel knows: what is voided while the reply is on
-// its way is not kept then. A name cannot be voided without waiting for requests
-// (kernel.go): a push that takes away one that may be shown is acknowledged when it
-// is not shown any more, and a volume that was lent is given back when nothing is that was
-// kept meanwhile: the kernel is told to forget it, or it is over. All that is much shorter than a lease. Left
-// is a reply that is held up by more than a second between being made and being written.
+//	conn.Service  reads the device, and pauses for a reload
+//	inotify       answers the helper that repeats other hosts' changes
+//	guarded       refuses the changes that a crashed process has left
+//	restarting    moves slow requests out of the kernel's locks (package restart)
+//	measured      counts requests
+//	raw           translates arguments, handle numbers and errors
+//
+// raw leaves its decisions to packages that own their state. assemble.go connects them.
+//
+//	fence        whether the caller may make a change, and what follows a refusal
+//	caller       which program has sent a request
+//	kernelcache  how long the kernel may cache a response
+//	journal      what the next process needs after a reload or a crash
+//
+// The first two are in internal/core, because the simulator runs them too. outageRules chooses the
+// errno that makes a mail server defer a message.
 //
 // # Ownership and concurrency
 //
@@ -33,4 +30,18 @@
 // files live in one table by handle number, which shared memory mirrors for the next
 // process (docs/design/fuse.md). Changes are never cancelled by
 // signals, and reads are not either: programs do not expect EINTR from a file.
+//
+// # Lock order
+//
+// A goroutine takes locks from top to bottom, and no two of one line:
+//
+//  1. The kernel's locks, which a request holds when it arrives.
+//  2. The turn of a kernelcache.Size. It alone is held across requests to the store.
+//  3. openFile.mu; the mutex of a replay; inotify.Replayer.mu, and then that of its queue.
+//  4. The locks of cachefs and the client, in their own order.
+//  5. The mutexes of restart.Table and restart.Gates; slowLookups.mu.
+//  6. All other mutexes, which are leaves. They include handles.mu and those of fence, kernelcache and conn.
+//
+// A notification that drops pages or names takes the kernel's locks, against this order. It is never
+// sent under a mutex. READ and WRITE hold page locks, and therefore never take a turn.
 package fusefs

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/journal"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )
@@ -39,7 +40,7 @@ func (r *raw) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.S
 func (r *raw) opened(h *cachefs.Handle, thread, flags uint32, out *fuse.OpenOut) fuse.Status {
 	var recorded uint64
 	if writable(flags) {
-		recorded = flagWritable
+		recorded = journal.Writable
 	}
 	out.OpenFlags = r.openFlags(flags, h)
 	if out.Fh = r.handles.add(h, recorded); out.Fh == 0 {
@@ -47,9 +48,9 @@ func (r *raw) opened(h *cachefs.Handle, thread, flags uint32, out *fuse.OpenOut)
 		return fuse.Status(unix.ENFILE)
 	}
 	added := r.handles.find(out.Fh)
-	r.track(added, thread, flags)
+	r.cache.Opened(added.file.size, h, thread, flags)
 	if r.shared && writable(flags) {
-		added.record.setThread(thread)
+		added.record.SetThread(thread)
 		r.guard.Track(&added.File, thread)
 	}
 	return fuse.OK
@@ -57,7 +58,7 @@ func (r *raw) opened(h *cachefs.Handle, thread, flags uint32, out *fuse.OpenOut)
 
 // Create implements fuse.RawFileSystem.
 func (r *raw) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	defer r.dirs.change(in.NodeId, in.NodeId)()
+	defer r.beginChange(in.NodeId).End()
 	if in.Flags&unix.O_EXCL == 0 {
 		return r.createOrOpen(in, name, out)
 	}
@@ -74,7 +75,7 @@ func (r *raw) create(op op, in *fuse.CreateIn, name string, out *fuse.CreateOut)
 		r.writers.closed(in.Flags, false)
 		return fuse.EAGAIN
 	}
-	l := r.lent(objstore.Ino(in.NodeId), name)
+	t := r.cache.BeginCreate(objstore.Ino(in.NodeId), name)
 	a, h, err := r.guard.Create(r.ctx, in.Pid, in.Flags, objstore.Create{
 		Parent: objstore.Ino(in.NodeId), Name: name,
 		Mode: objstore.ModeRegular | in.Mode&0o7777, Uid: in.Uid, Gid: in.Gid,
@@ -83,7 +84,7 @@ func (r *raw) create(op op, in *fuse.CreateIn, name string, out *fuse.CreateOut)
 		r.writers.closed(in.Flags, false)
 		return r.status(op, &in.InHeader, err)
 	}
-	r.fillEntry(l, &a, true, &out.EntryOut)
+	r.fillEntry(t, &a, &out.EntryOut)
 	return r.opened(h, in.Pid, in.Flags, &out.OpenOut)
 }
 
@@ -93,13 +94,13 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 	if h == nil {
 		return nil, st
 	}
-	h.file.size.noteRead(in)
+	h.file.size.NoteRead(in)
 	n, err := r.guard.Read(r.ctx, in.Pid, &h.File, buf, in.Offset)
 	if err != nil {
 		return nil, r.status(opRead, &in.InHeader, err)
 	}
 	if n < len(buf) { // the kernel takes this for the end of the file
-		h.file.size.endsAt(in.Offset + uint64(n))
+		h.file.size.EndsAt(in.Offset + uint64(n))
 	}
 	return fuse.ReadResultData(buf[:n]), fuse.OK
 }
@@ -108,7 +109,7 @@ func (r *raw) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadRes
 // where they belong even if the handle they come by appends.
 func (r *raw) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	if in.WriteFlags&fuse.WRITE_CACHE != 0 {
-		r.noteWriter(objstore.Ino(in.NodeId), localMapping)
+		r.mappings.noteWriter(objstore.Ino(in.NodeId), localMapping)
 	}
 	n, st := r.write(in, data)
 	if st == fuse.Status(unix.ESTALE) {
@@ -138,7 +139,7 @@ func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	if err != nil {
 		return 0, r.status(opWrite, &in.InHeader, err)
 	}
-	r.wrote(h, in, at)
+	r.cache.Sizes.Wrote(h.file.size, h.Handle, in, at)
 	return uint32(len(data)), fuse.OK
 }
 
@@ -177,7 +178,7 @@ func (r *raw) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 		return st
 	}
 	fsync := func() error { return h.sync(func() error { return h.Fsync(r.ctx) }) }
-	return r.status(opFsync, &in.InHeader, r.guard.SyncFile(in.Pid, &h.File, h.record.has(flagWritable), fsync))
+	return r.status(opFsync, &in.InHeader, r.guard.SyncFile(in.Pid, &h.File, h.record.Has(journal.Writable), fsync))
 }
 
 // Release implements fuse.RawFileSystem.

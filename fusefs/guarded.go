@@ -3,21 +3,25 @@ package fusefs
 import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"pillarbox/fusefs/internal/inotify"
+	"pillarbox/objstore"
 )
 
 // guarded refuses the changes that a crashed process has left in the kernel's queue:
 //
 //   - A request that the kernel sends again may have been executed already.
-//   - A call of the crashed process's inotify helper must never be executed.
+//   - A call of the crashed process's inotify helper must never be executed. The running helper's
+//     changes do not get here.
 //
 // Reads, flushes, releases and locks can be repeated, and pass.
-type guarded struct{ restarting }
+type guarded struct{ *restarting }
 
 // resentBit marks the ID of a request that the kernel sends again.
 const resentBit = 1 << 63
 
 func (g guarded) refuses(in *fuse.InHeader) bool {
-	return in.Unique&resentBit != 0 || in.Uid == 0 && in.Gid == helperGID && g.events.repeated(in) == nil
+	return in.Unique&resentBit != 0 || inotify.IsFromHelper(in)
 }
 
 // refusesName also drops the name from the kernel's cache once the call has returned.
@@ -25,7 +29,7 @@ func (g guarded) refusesName(in *fuse.InHeader, dir uint64, name string) bool {
 	if !g.refuses(in) {
 		return false
 	}
-	go g.notifier.EntryNotify(dir, name)
+	go g.cache.DropName(objstore.Ino(dir), name)
 	return true
 }
 
@@ -56,7 +60,7 @@ func (g guarded) Symlink(c <-chan struct{}, in *fuse.InHeader, target, name stri
 // Link implements fuse.RawFileSystem.
 func (g guarded) Link(c <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	if g.refusesName(&in.InHeader, in.NodeId, name) {
-		g.notifier.InodeNotify(in.Oldnodeid, -1, 0)
+		g.cache.DropAttrs(objstore.Ino(in.Oldnodeid))
 		return fuse.EAGAIN
 	}
 	return g.restarting.Link(c, in, name, out)
@@ -89,7 +93,7 @@ func (g guarded) Rmdir(c <-chan struct{}, in *fuse.InHeader, name string) fuse.S
 // Rename implements fuse.RawFileSystem.
 func (g guarded) Rename(c <-chan struct{}, in *fuse.RenameIn, oldName, newName string) fuse.Status {
 	if g.refusesName(&in.InHeader, in.NodeId, oldName) {
-		go g.notifier.EntryNotify(in.Newdir, newName)
+		go g.cache.DropName(objstore.Ino(in.Newdir), newName)
 		return fuse.EAGAIN
 	}
 	return g.restarting.Rename(c, in, oldName, newName)
@@ -98,7 +102,7 @@ func (g guarded) Rename(c <-chan struct{}, in *fuse.RenameIn, oldName, newName s
 // SetAttr implements fuse.RawFileSystem.
 func (g guarded) SetAttr(c <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if g.refuses(&in.InHeader) {
-		go g.notifier.InodeNotify(in.NodeId, 0, 0)
+		go g.cache.DropPages(objstore.Ino(in.NodeId), 0, 0)
 		return fuse.EAGAIN
 	}
 	return g.restarting.SetAttr(c, in, out)

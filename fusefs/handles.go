@@ -8,6 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/journal"
+	"pillarbox/fusefs/internal/kernelcache"
 	"pillarbox/internal/core/fence"
 	"pillarbox/objstore"
 )
@@ -18,21 +20,21 @@ type handles struct {
 	mu      sync.RWMutex // a leaf
 	m       map[uint64]*handle
 	files   map[objstore.Ino]*openFile
-	journal *journal
+	journal *journal.Journal
 }
 
 type handle struct {
 	fence.File
 	file   *openFile
-	record *record
+	record *journal.Record
 }
 
 // openFile tracks what a crash would lose of a file. A flag is set in the journal before
 // the operation that could cause the loss.
 type openFile struct {
 	handles int // under handles.mu
-	record  *record
-	size    *kernelSize
+	record  *journal.Record
+	size    *kernelcache.Size
 
 	writeSources atomic.Uint32
 
@@ -45,11 +47,11 @@ type openFile struct {
 // add registers a new handle. It releases h and returns 0 if too many files are open.
 func (t *handles) add(h *cachefs.Handle, flags uint64) uint64 {
 	t.mu.Lock()
-	t.journal.lastHandle++
-	fh := t.journal.lastHandle
-	r := t.journal.add(fh, h.Ino(), flags)
+	t.journal.LastHandle++
+	fh := t.journal.LastHandle
+	r := t.journal.Add(fh, h.Ino(), flags)
 	if r != nil && !t.insert(h, r, nil) {
-		t.journal.remove(r)
+		t.journal.Remove(r)
 		r = nil
 	}
 	t.mu.Unlock()
@@ -61,20 +63,20 @@ func (t *handles) add(h *cachefs.Handle, flags uint64) uint64 {
 }
 
 // insert needs mu. The file's record may be nil. False means that the journal is full.
-func (t *handles) insert(h *cachefs.Handle, r, file *record) bool {
+func (t *handles) insert(h *cachefs.Handle, r, file *journal.Record) bool {
 	f := t.files[h.Ino()]
 	if f == nil {
 		if file == nil {
-			file = t.journal.add(0, h.Ino(), 0)
+			file = t.journal.Add(0, h.Ino(), 0)
 		}
 		if file == nil {
 			return false
 		}
-		f = &openFile{record: file, size: newKernelSize()}
+		f = &openFile{record: file, size: kernelcache.NewSize()}
 		t.files[h.Ino()] = f
 	}
 	f.handles++
-	t.m[r.handle] = &handle{File: fence.File{Handle: h, Failed: r.has(flagFailed)}, file: f, record: r}
+	t.m[r.Handle] = &handle{File: fence.File{Handle: h, Failed: r.Has(journal.Failed)}, file: f, record: r}
 	return true
 }
 
@@ -105,7 +107,7 @@ func (t *handles) file(ino objstore.Ino) *openFile {
 }
 
 // size returns nil if the inode is not an open file.
-func (t *handles) size(ino objstore.Ino) *kernelSize {
+func (t *handles) size(ino objstore.Ino) *kernelcache.Size {
 	if f := t.file(ino); f != nil {
 		return f.size
 	}
@@ -120,7 +122,7 @@ func (t *handles) remove(fh uint64) *handle {
 		return nil
 	}
 	delete(t.m, fh)
-	t.journal.remove(h.record)
+	t.journal.Remove(h.record)
 	return h
 }
 
@@ -129,7 +131,7 @@ func (t *handles) released(h *handle) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if h.file.handles--; h.file.handles == 0 {
-		t.journal.remove(h.file.record)
+		t.journal.Remove(h.file.record)
 		delete(t.files, h.Ino())
 	}
 }
@@ -140,7 +142,7 @@ func (h *handle) beginWrite() {
 	defer f.mu.Unlock()
 	f.writes++
 	f.writing++
-	f.record.flags.Or(flagUnsynced)
+	f.record.Set(journal.Unsynced)
 }
 
 func (h *handle) endWrite() {
@@ -159,7 +161,7 @@ func (h *handle) sync(op func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err == nil && idle && f.writes == writes && !h.Dirty() {
-		f.record.flags.And(^uint64(flagUnsynced))
+		f.record.Clear(journal.Unsynced)
 	}
 	return err
 }
@@ -169,7 +171,7 @@ func (h *handle) beginLock() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.locking++
-	f.record.flags.Or(flagLocked)
+	f.record.Set(journal.Locked)
 }
 
 func (h *handle) endLock() {
@@ -177,6 +179,6 @@ func (h *handle) endLock() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.locking--; f.locking == 0 && !h.Locked() {
-		f.record.flags.And(^uint64(flagLocked))
+		f.record.Clear(journal.Locked)
 	}
 }

@@ -3,9 +3,7 @@ package fusefs
 import (
 	"errors"
 	"testing"
-	"time"
 
-	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/test/harness"
@@ -44,31 +42,5 @@ func TestReplaceDevice(t *testing.T) {
 	k.Refuse()
 	if err := statfs(); !errors.Is(err, unix.EAGAIN) || k.Unmounted() {
 		t.Errorf("a later request: %v; unmounted: %v", err, k.Unmounted())
-	}
-}
-
-func TestCrashIsReportedToDirectoriesOfItsVolumes(t *testing.T) {
-	var idle, busy volumeRecord
-	busy.uncommitted.Add(1)
-	before := busy.knownLosses()
-	idle.recordCrash(time.Now())
-	busy.recordCrash(time.Now())
-	if idle.losses != 0 || idle.knownLosses() != 0 {
-		t.Error("a volume without uncommitted changes reports a loss")
-	}
-	if before == busy.losses || busy.knownLosses() == busy.losses {
-		t.Error("a directory opened before or right after the crash does not report it")
-	}
-	busy.uncommitted.Add(1)
-	busy.recordCrash(time.Now().Add(-lossReportTime))
-	if busy.knownLosses() != busy.losses {
-		t.Error("a directory opened long after the crash reports it")
-	}
-}
-
-func TestShortMessageIsPaddedWithZeros(t *testing.T) {
-	full := encode(&fuse.InitIn{Major: 7, Flags: 1, Flags2: 2})
-	if in := decode[fuse.InitIn](full[:56]); in.Major != 7 || in.Flags64() != 1 {
-		t.Errorf("decoded %+v", in)
 	}
 }

@@ -86,7 +86,7 @@ func (m *lockMeter) lookedUp(thread uint32, name restart.Name, began time.Time) 
 	if time.Since(began) < quickLookup {
 		return
 	}
-	s := &m.slots[spread(uint64(thread))]
+	s := &m.slots[uint8(thread)]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last = [2]slowLookup{s.last[1], {thread, name, began, time.Now()}}
@@ -98,7 +98,7 @@ func (m *lockMeter) changed(thread uint32, k restart.Key, began time.Time) {
 	if lock == nil {
 		return
 	}
-	s := &m.slots[spread(uint64(thread))]
+	s := &m.slots[uint8(thread)]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range slices.Backward(s.last[:]) {

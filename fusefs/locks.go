@@ -216,9 +216,9 @@ func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in
 	}
 	if req.Op != locks.Unlock {
 		if first := r.guard.Locked(&h.File, in.Pid); first {
-			h.record.setThread(in.Pid)
+			h.record.SetThread(in.Pid)
 		}
-		r.catchUp(h, in.Pid)
+		r.cache.Sizes.CatchUp(h.file.size, h.Handle, in.Pid)
 	}
 	return fuse.OK
 }

@@ -2,8 +2,10 @@ package fusefs
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
+	"pillarbox/cachefs"
 	"pillarbox/objstore"
 )
 
@@ -22,10 +24,18 @@ const (
 // accountPathWait bounds the search for the names in a warning.
 const accountPathWait = 5 * time.Second
 
+// mappingCheck finds the files that are mapped here and written elsewhere.
+type mappingCheck struct {
+	ctx     context.Context
+	fs      *cachefs.FS
+	handles *handles
+	log     *slog.Logger
+}
+
 // noteWriter warns once if both a local mapping and another host write an open file. It does not wait.
-func (r *raw) noteWriter(ino objstore.Ino, source writeSource) {
+func (m *mappingCheck) noteWriter(ino objstore.Ino, source writeSource) {
 	const both = localMapping | otherHost
-	f := r.handles.file(ino)
+	f := m.handles.file(ino)
 	if f == nil {
 		return
 	}
@@ -33,14 +43,14 @@ func (r *raw) noteWriter(ino objstore.Ino, source writeSource) {
 		return
 	}
 	go func() {
-		ctx, cancel := context.WithTimeout(r.ctx, accountPathWait)
+		ctx, cancel := context.WithTimeout(m.ctx, accountPathWait)
 		defer cancel()
-		account, err := r.fs.PathOf(ctx, objstore.VolumeRoot(ino.Volume()))
+		account, err := m.fs.PathOf(ctx, objstore.VolumeRoot(ino.Volume()))
 		if err != nil {
 			account = "unknown"
 		}
-		paths, _ := objstore.Paths(ctx, r.fs, []objstore.Ino{ino}) // the inode number remains
-		r.log.Warn("another host writes a file that is mapped for writing here, so changes can be lost; "+
+		paths, _ := objstore.Paths(ctx, m.fs, []objstore.Ino{ino}) // the inode number remains
+		m.log.Warn("another host writes a file that is mapped for writing here, so changes can be lost; "+
 			"use the file on one host only, or turn off SQLite's WAL mode", "account", account, "inum", uint64(ino), "paths", paths[ino])
 	}()
 }

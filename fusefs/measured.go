@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"context"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -193,4 +194,9 @@ func (m measured) ListXAttr(c <-chan struct{}, in *fuse.InHeader, dest []byte) (
 	began := time.Now()
 	n, st := m.raw.ListXAttr(c, in, dest)
 	return n, m.meter.done(opListXattr, in, began, st)
+}
+
+// waitForLock implements conn.LockFunc.
+func (m measured) waitForLock(ctx context.Context, c <-chan struct{}, in *fuse.LkIn) fuse.Status {
+	return m.meter.done(opSetLkw, &in.InHeader, time.Now(), m.raw.waitForLock(ctx, c, in))
 }

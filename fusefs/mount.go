@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -15,9 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/fusefs/internal/conn"
+	"pillarbox/fusefs/internal/kernelcache"
+	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/caller"
-	"pillarbox/internal/core/fence"
-	"pillarbox/objstore"
 )
 
 const fsType = "pillarbox"
@@ -85,22 +85,18 @@ func (o Options) Validate() error {
 
 // Mounted is a mount that is up. Pause, Resume and Handover belong to one goroutine.
 type Mounted struct {
-	point  string
-	conn   *Connection
-	raw    *raw
-	events *events // nil: none
-	done   chan struct{}
+	point    string
+	conn     *Connection
+	raw      *raw
+	server   fuse.RawFileSystem // raw in its wrappers
+	gates    *restart.Gates
+	cluster  *kernelcache.Cluster // nil on a single node
+	notifier *conn.Notifier
+	service  *conn.Service
+	done     chan struct{}
 
-	*serving      // a pointer, so that Mounted stays comparable
-	crashed  bool // Resume must recover
-	ending   sync.Once
-}
-
-// serving is the state that a mount carries from one pause to the next.
-type serving struct {
-	opt      Options
-	runs     []*run   // the last one serves, unless the mount is paused
-	requests [][]byte // for the next run
+	crashed bool // Resume must recover
+	ending  sync.Once
 }
 
 const (
@@ -141,59 +137,8 @@ func Mount(mountpoint string, fs *cachefs.FS, o Options) (*Mounted, error) {
 	return m, nil
 }
 
-// newMounted returns a paused mount. Crashed says how the previous process has ended.
-func newMounted(point string, fs *cachefs.FS, o Options, c *Connection, callers caller.Processes, crashed bool) (_ *Mounted, err error) {
-	r := &raw{
-		RawFileSystem: fuse.NewDefaultRawFileSystem(),
-		fs:            fs,
-		ctx:           context.WithoutCancel(o.Base),
-		log:           o.Log,
-		timeout:       o.Timeout,
-		dirTimeout:    o.DirTimeout,
-		shared:        o.Shared,
-		callers:       callers,
-		handles:       handles{m: map[uint64]*handle{}, files: map[objstore.Ino]*openFile{}},
-	}
-	if r.handles.journal, err = mapJournal(c.Journal); err != nil {
-		return nil, err
-	}
-	if r.notifier, err = newNotifier(c, o); err != nil {
-		return nil, errors.Join(err, r.handles.journal.unmap())
-	}
-	if crashed {
-		r.handles.journal.recordCrash()
-	}
-	r.guard = fence.New(fence.Config{FS: fs, Callers: r.callers, Kernel: lockFileCache{r}, Journal: &r.handles.journal.lockFiles, ReadOnly: o.ReadOnly, Log: o.Log})
-	r.startRestarts()
-	fs.ExpectForget()
-	if len(o.Helper) > 0 {
-		r.events = newEvents(r, o.Helper, point, c.Dev)
-	}
-	if o.Shared {
-		fs.CommitNames()
-		fs.SetKernel(kernel{r.notifier, r.events, &r.shown, &r.kept, &r.keptDirs, &r.access, r.resized, r.expectReplay, r.noteWriter})
-	}
-	return &Mounted{point: point, conn: c, raw: r, crashed: crashed, events: r.events, done: make(chan struct{}), serving: &serving{opt: o}}, nil
-}
-
-// unmounted cleans up after the kernel has ended the connection. The journal stays mapped
-// until the FS is garbage, because its lock files or a run that was stopped earlier may still use it.
-func (m *Mounted) unmounted() {
-	m.ending.Do(func() {
-		if m.events != nil {
-			m.events.close()
-		}
-		m.raw.notifier.resume()
-		m.raw.restarts.Close()
-		m.raw.notifier.server.discard()
-		_ = m.conn.Close() // nothing is written through it
-		runtime.AddCleanup(m.raw.fs, func(j *journal) { _ = j.unmap() }, m.raw.handles.journal)
-		close(m.done)
-	})
-}
-
-func (o Options) mountOptions() *fuse.MountOptions {
-	return &fuse.MountOptions{
+func (o Options) serverOptions() conn.Options {
+	return conn.Options{Log: o.Log, FUSE: fuse.MountOptions{
 		Name:                 fsType,
 		MaxWrite:             maxWrite,
 		MaxReadAhead:         o.ReadAhead,
@@ -210,18 +155,12 @@ func (o Options) mountOptions() *fuse.MountOptions {
 		// No ASYNC_DIO: what is read beside an asynchronous direct write would stay in
 		// the kernel's cache, which is cleared before such a write only.
 		ExtraCapabilities: fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_NO_OPENDIR_SUPPORT,
-	}
+	}}
 }
 
 // Device is the number of a mount. The kernel is not to ask us for more: a process
 // that is killed while it waits for its own answer never ends, and its mount hangs.
-func Device(point string) (uint64, error) {
-	var st unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, point, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &st); err != nil {
-		return 0, err
-	}
-	return unix.Mkdev(st.Dev_major, st.Dev_minor), nil
-}
+func Device(point string) (uint64, error) { return conn.Device(point) }
 
 // setReadAhead raises the kernel's limit for this mount, which starts at 128 KiB
 // whatever FUSE asks for.

@@ -11,6 +11,8 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/storetest"
+	"pillarbox/fusefs/internal/journal"
+	"pillarbox/fusefs/internal/wire"
 	"pillarbox/internal/core/caller/callertest"
 	"pillarbox/objstore"
 )
@@ -27,16 +29,16 @@ func newUnmounted(t testing.TB) *unmounted {
 	m := &unmounted{t: t}
 	fs, err := cachefs.New(storetest.New(), cachefs.Options{Base: context.Background()})
 	m.check(err)
-	init := &fuse.InitIn{InHeader: fuse.InHeader{Opcode: 26}, Major: 7, Minor: 31}
-	c := &Connection{Terms: Terms{Init: encode(init)}}
+	init := &fuse.InitIn{InHeader: fuse.InHeader{Opcode: wire.OpInit}, Major: 7, Minor: 31}
+	c := &Connection{Terms: Terms{Init: wire.Encode(init)}}
 	c.Device, err = os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	m.check(err)
-	c.Journal, err = createJournal()
+	c.Journal, err = journal.Create()
 	m.check(err)
 	mounted, err := newMounted("", fs, Options{Shared: true, Log: slog.New(slog.DiscardHandler)}.withDefaults(), c, &m.host, false)
 	m.check(err)
-	m.raw, m.server = mounted.raw, guarded{restarting{measured{mounted.raw}}}
-	m.notifier.resume()
+	m.raw, m.server = mounted.raw, mounted.server
+	mounted.notifier.Resume()
 	t.Cleanup(func() {
 		m.check(fs.Close())
 		mounted.unmounted()

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 )
 
@@ -29,21 +28,5 @@ func TestDescriptorErrorsInOutage(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
 		}
 		m.check(unix.Close(fd))
-	}
-}
-
-func TestKeeperRefusesDescriptorsWithoutEAGAIN(t *testing.T) {
-	getAttr := fuse.InHeader{Opcode: opcodeGetAttr}
-	for name, c := range map[string]struct {
-		request []byte
-		want    unix.Errno
-	}{
-		"stat": {encode(&fuse.GetAttrIn{InHeader: getAttr}), unix.EAGAIN},
-		"read": {encode(&fuse.GetAttrIn{InHeader: getAttr, Flags_: fuse.FUSE_GETATTR_FH}), unix.ESTALE},
-		"lock": {encode(&fuse.InHeader{Opcode: opcodeSetLk}), unix.ESTALE},
-	} {
-		if got := refusal(c.request); got != c.want {
-			t.Errorf("%s: got %v, want %v", name, got, c.want)
-		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/fusefs/internal/restart"
+	"pillarbox/fusefs/internal/wire"
 	"pillarbox/objstore"
 )
 
@@ -19,13 +20,13 @@ func keyOf(in *fuse.InHeader, name string) restart.Key {
 }
 
 // change runs a change of names, and restarts its system call if it is slow.
-func (r restarting) change(in *fuse.InHeader, ch restart.Change) (restart.Result, restart.Outcome) {
+func (r *restarting) change(in *fuse.InHeader, ch restart.Change) (restart.Result, restart.Outcome) {
 	defer r.lockMeter.changed(in.Pid, ch.Key, time.Now())
-	if r.exempt(in) {
+	if r.exempt() {
 		return ch.Execute(), restart.Executed
 	}
 	for _, n := range ch.Changed() {
-		defer r.hold(in, n.Dir, gateLimit)()
+		defer r.hold(n.Dir, gateLimit)()
 	}
 	ch.Limit = stallLimit
 	if lock := r.lockMeter.lockOf(ch.Key); lock != nil {
@@ -44,7 +45,7 @@ func (r restarting) change(in *fuse.InHeader, ch restart.Change) (restart.Result
 }
 
 // create runs a change that makes a name, and fills in its entry.
-func (r restarting) create(in *fuse.InHeader, name string, execute func(*fuse.CreateOut) fuse.Status, abandon func(restart.Result)) restart.Result {
+func (r *restarting) create(in *fuse.InHeader, name string, execute func(*fuse.CreateOut) fuse.Status, abandon func(restart.Result)) restart.Result {
 	res, outcome := r.change(in, restart.Change{Key: keyOf(in, name), Abandon: abandon, Execute: func() (res restart.Result) {
 		res.Status = execute(&res.Out)
 		return res
@@ -56,7 +57,7 @@ func (r restarting) create(in *fuse.InHeader, name string, execute func(*fuse.Cr
 }
 
 // refresh updates the entry of a detached change, because others may have used the name since.
-func (r restarting) refresh(in *fuse.InHeader, out *fuse.EntryOut) {
+func (r *restarting) refresh(in *fuse.InHeader, out *fuse.EntryOut) {
 	out.SetEntryTimeout(0)
 	out.SetAttrTimeout(0)
 	ino := objstore.Ino(out.NodeId)
@@ -64,14 +65,14 @@ func (r restarting) refresh(in *fuse.InHeader, out *fuse.EntryOut) {
 		return
 	}
 	// The change has succeeded. If the file has become unreadable, its next use reports that.
-	if a, err := r.forceReply(in, ino, false, func() (objstore.Attr, error) { return r.fs.GetAttr(r.ctx, ino) }); err == nil {
-		fillAttr(&a, &out.Attr)
+	if a, err := r.cache.Sizes.ForceReply(in.Pid, ino, false, func() (objstore.Attr, error) { return r.fs.GetAttr(r.ctx, ino) }); err == nil {
+		wire.FillAttr(&a, &out.Attr)
 	}
 }
 
 // read returns the function that looks up the names of a change. It sets isFile if the first one
 // is no directory.
-func (r restarting) read(o op, in *fuse.InHeader, k restart.Key, isFile *atomic.Bool) func() (restart.Entries, fuse.Status) {
+func (r *restarting) read(o op, in *fuse.InHeader, k restart.Key, isFile *atomic.Bool) func() (restart.Entries, fuse.Status) {
 	return func() (before restart.Entries, _ fuse.Status) {
 		began := time.Now()
 		for i, n := range k.Changed() {
@@ -89,76 +90,76 @@ func (r restarting) read(o op, in *fuse.InHeader, k restart.Key, isFile *atomic.
 }
 
 // remove runs a change that takes away its first name.
-func (r restarting) remove(o op, in *fuse.InHeader, k restart.Key, execute func() fuse.Status) fuse.Status {
+func (r *restarting) remove(o op, in *fuse.InHeader, k restart.Key, execute func() fuse.Status) fuse.Status {
 	var isFile atomic.Bool
 	res, outcome := r.change(in, restart.Change{
 		Key: k, Read: r.read(o, in, k, &isFile),
 		Execute: func() restart.Result { return restart.Result{Status: execute()} },
 	})
 	to := k.Names[1]
-	if outcome == restart.Detached && o == opRename && isFile.Load() && time.Now().Before(r.kept.expiry(objstore.Ino(to.Dir).Volume())) {
+	if outcome == restart.Detached && o == opRename && isFile.Load() && r.cache.HasDelegatedNames(objstore.Ino(to.Dir).Volume()) {
 		// The kernel has just cached that the new name is absent. Others would find neither name.
-		go r.notifier.EntryNotify(to.Dir, to.Name)
+		go r.cache.DropName(objstore.Ino(to.Dir), to.Name)
 	}
 	return res.Status
 }
 
 // Rename implements fuse.RawFileSystem.
-func (r restarting) Rename(_ <-chan struct{}, request *fuse.RenameIn, oldName, newName string) fuse.Status {
+func (r *restarting) Rename(_ <-chan struct{}, request *fuse.RenameIn, oldName, newName string) fuse.Status {
 	in := *request
 	k := keyOf(&in.InHeader, oldName)
 	k.Names[1] = restart.Name{Dir: in.Newdir, Name: newName}
-	if r.shared && in.Flags&unix.RENAME_EXCHANGE != 0 {
+	if !r.exempt() && in.Flags&unix.RENAME_EXCHANGE != 0 {
 		r.restarts.Stale(in.Pid) // it may move two directories, and the table tracks only one
 	}
 	return r.remove(opRename, &in.InHeader, k, func() fuse.Status { return r.measured.Rename(nil, &in, oldName, newName) })
 }
 
 // Unlink implements fuse.RawFileSystem.
-func (r restarting) Unlink(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
+func (r *restarting) Unlink(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
 	in := *request
 	return r.remove(opUnlink, &in, keyOf(&in, name), func() fuse.Status { return r.measured.Unlink(nil, &in, name) })
 }
 
 // Rmdir implements fuse.RawFileSystem.
-func (r restarting) Rmdir(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
+func (r *restarting) Rmdir(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
 	in := *request
 	return r.remove(opRmdir, &in, keyOf(&in, name), func() fuse.Status { return r.measured.Rmdir(nil, &in, name) })
 }
 
 // createEntry is create for a change that opens no file.
-func (r restarting) createEntry(in *fuse.InHeader, name string, out *fuse.EntryOut, execute func(*fuse.EntryOut) fuse.Status) fuse.Status {
+func (r *restarting) createEntry(in *fuse.InHeader, name string, out *fuse.EntryOut, execute func(*fuse.EntryOut) fuse.Status) fuse.Status {
 	res := r.create(in, name, func(out *fuse.CreateOut) fuse.Status { return execute(&out.EntryOut) }, nil)
 	*out = res.Out.EntryOut
 	return res.Status
 }
 
 // Mkdir implements fuse.RawFileSystem.
-func (r restarting) Mkdir(_ <-chan struct{}, request *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
+func (r *restarting) Mkdir(_ <-chan struct{}, request *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
 	in := *request
 	return r.createEntry(&in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Mkdir(nil, &in, name, out) })
 }
 
 // Mknod implements fuse.RawFileSystem.
-func (r restarting) Mknod(_ <-chan struct{}, request *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
+func (r *restarting) Mknod(_ <-chan struct{}, request *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
 	in := *request
 	return r.createEntry(&in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Mknod(nil, &in, name, out) })
 }
 
 // Symlink implements fuse.RawFileSystem.
-func (r restarting) Symlink(_ <-chan struct{}, request *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
+func (r *restarting) Symlink(_ <-chan struct{}, request *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
 	in := *request
 	return r.createEntry(&in, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Symlink(nil, &in, target, name, out) })
 }
 
 // Link implements fuse.RawFileSystem.
-func (r restarting) Link(_ <-chan struct{}, request *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
+func (r *restarting) Link(_ <-chan struct{}, request *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	in := *request
 	return r.createEntry(&in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Link(nil, &in, name, out) })
 }
 
 // Create implements fuse.RawFileSystem.
-func (r restarting) Create(_ <-chan struct{}, request *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
+func (r *restarting) Create(_ <-chan struct{}, request *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	in := *request
 	res := r.create(&in.InHeader, name,
 		func(out *fuse.CreateOut) fuse.Status { return r.measured.Create(nil, &in, name, out) },

@@ -190,13 +190,13 @@ func (s *stallingStore) answer(m *Mounted, command string) string {
 		stats := m.Stats()
 		return fmt.Sprint(max(countStalled(stats.RenameLock), countStalled(stats.Ops["lookup"])))
 	case "forget":
-		m.raw.notifier.EntryNotify(uint64(mountRoot), kind)
+		m.notifier.DropName(objstore.VolumeRoot(objstore.RootVolume), kind)
 	case "blocked":
 		return fmt.Sprint(s.blocked)
 	case "restarts":
 		return fmt.Sprint(m.Stats().Restarts)
 	case "gated":
-		return fmt.Sprint(m.raw.gates.AnyClosed(func(uint64) bool { return true }))
+		return fmt.Sprint(m.gates.AnyClosed(func(uint64) bool { return true }))
 	case "idle":
 		return fmt.Sprint(m.raw.restarts.Idle() && m.raw.fs.Stats().OpenFiles == 0)
 	}

@@ -8,7 +8,7 @@ func (m *Mounted) LastHandle() uint64 {
 	t := &m.raw.handles
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.journal.lastHandle
+	return t.journal.LastHandle
 }
 
 // Usable reports whether a file has a handle, with a number up to last, that has lost

@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/core/fence/dotlock"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
 
@@ -85,7 +86,7 @@ func (g *Guard) checkName(ctx context.Context, thread uint32, dir objstore.Ino, 
 	if fenced == nil {
 		return pinned, nil
 	}
-	switch part, err := g.fs.NameAmong(ctx, dir, "tmp", "new", "cur"); {
+	switch part, err := g.fs.NameAmong(ctx, dir, maildir.Parts...); {
 	case err != nil || part == "tmp":
 		return ctx, err
 	case part != "" && (barred == nil || g.mayRollBack(ctx, thread, dir, name)):

@@ -15,15 +15,15 @@ import (
 // cover no others: it lasts until the owner locks again, and a delivery first writes its message.
 func (t *Table) protected(ctx context.Context, at Name) ([]Name, error) {
 	names := []Name{at}
-	switch target, ok := strings.CutSuffix(at.Name, ".lock"); {
+	switch target, ok := strings.CutSuffix(at.Name, maildir.LockSuffix); {
 	case at.Name == maildir.UIDListLock:
-		for _, name := range []string{target, target + ".tmp", maildir.KeywordsFile, maildir.KeywordsFile + ".lock"} {
+		for _, name := range []string{target, target + ".tmp", maildir.KeywordsFile, maildir.KeywordsFile + maildir.LockSuffix} {
 			names = append(names, Name{at.Dir, name})
 		}
 	case at.Name == maildir.CourierLock:
 		tmp, err := t.fs.GetAttr(ctx, at.Dir)
-		return append(names, Name{tmp.Parent, "courierimapuiddb"}), err
-	case ok && target != "" && target != "maildirsize": // deliveries append to that file without the lock
+		return append(names, Name{tmp.Parent, maildir.CourierUIDList}), err
+	case ok && target != "" && target != maildir.QuotaFile: // deliveries append to that file without the lock
 		names = append(names, Name{at.Dir, target})
 	}
 	return names, nil

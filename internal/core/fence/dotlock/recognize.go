@@ -30,7 +30,7 @@ func (t *Table) markFor(ctx context.Context, c objstore.Create, flags uint32) (u
 	}
 	// Dovecot opens its lock for reading too, and Postfix gives it no permissions. cp and tar do neither.
 	likeServer := flags&syscall.O_ACCMODE == syscall.O_RDWR || c.Mode&0o777 == 0
-	if target, ok := strings.CutSuffix(c.Name, ".lock"); ok && likeServer && t.isMbox(ctx, Name{c.Parent, target}) {
+	if target, ok := strings.CutSuffix(c.Name, maildir.LockSuffix); ok && likeServer && t.isMbox(ctx, Name{c.Parent, target}) {
 		return maildir.MarkMbox, nil
 	}
 	return 0, nil
@@ -78,8 +78,8 @@ func (t *Table) readStart(ctx context.Context, ino objstore.Ino, size int) (stri
 // inPlace reports whether a mail server would use a lock's name in that directory. It matters for
 // the names that users may also give to their own files.
 func (t *Table) inPlace(ctx context.Context, at Name) (bool, error) {
-	switch at.Name {
-	case maildir.CourierLock:
+	switch {
+	case at.Name == maildir.CourierLock:
 		dir, err := t.fs.GetAttr(ctx, at.Dir)
 		if err != nil {
 			return false, err
@@ -89,8 +89,8 @@ func (t *Table) inPlace(ctx context.Context, at Name) (bool, error) {
 		}
 		cur, err := t.find(ctx, dir.Parent, "cur")
 		return cur != 0, err
-	case "subscriptions.lock", ".subscriptions.lock", "maildirsize.lock":
-		found, err := t.find(ctx, at.Dir, "cur", "mailboxes", ".imap", "dovecot-uidvalidity")
+	case maildir.HasRole(at.Name, maildir.AmbiguousLock):
+		found, err := t.find(ctx, at.Dir, maildir.RootMarkers...)
 		return found != 0, err
 	}
 	return true, nil

@@ -1,0 +1,55 @@
+package journal
+
+import (
+	"sync/atomic"
+	"time"
+
+	"pillarbox/objstore"
+)
+
+// In a cluster a crash loses the acknowledged changes that are not committed. A program learns
+// of that from fsync of the directory. It may open the directory only after its change, so the
+// loss is also reported to handles opened shortly after the volume is usable again.
+
+const (
+	volumeSlots = 1 << 12 // volumes share slots; a collision causes a needless temporary error
+	// lossReportTime bounds the report for a volume that nobody uses after the crash.
+	lossReportTime = 2 * time.Minute
+)
+
+// Volume counts the uncommitted changes of the volumes in one slot.
+type Volume struct {
+	uncommitted atomic.Int32
+	losses      uint32       // crashes with uncommitted changes
+	reportUntil atomic.Int64 // Unix nanoseconds
+}
+
+// Volume returns a volume's slot.
+func (j *Journal) Volume(v objstore.VolumeID) *Volume { return &j.volumes[v.Hash()%volumeSlots] }
+
+// CountUncommitted adds to the number of changes that are acknowledged and not committed.
+func (v *Volume) CountUncommitted(n int) { v.uncommitted.Add(int32(n)) }
+
+// Losses returns the number of crashes with uncommitted changes.
+func (v *Volume) Losses() uint32 { return v.losses }
+
+func (v *Volume) recordCrash(now time.Time) {
+	if v.uncommitted.Load() != 0 {
+		v.reportUntil.Store(now.Add(lossReportTime).UnixNano())
+		v.losses++
+		v.uncommitted.Store(0)
+	}
+}
+
+// KnownLosses returns the losses that a directory which is opened now need not report.
+func (v *Volume) KnownLosses() uint32 {
+	now, until := time.Now(), v.reportUntil.Load()
+	if now.UnixNano() >= until {
+		return v.losses
+	}
+	// The report must outlast the crashed session's grace period, during which programs wait for the volume.
+	if time.Unix(0, until).Sub(now) < lossReportTime-objstore.GracePeriod/2 {
+		v.reportUntil.CompareAndSwap(until, min(until, now.Add(objstore.LeaseTime).UnixNano()))
+	}
+	return v.losses - 1
+}
