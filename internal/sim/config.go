@@ -24,6 +24,7 @@ type config struct {
 	Limits simhook.Limits
 
 	Affinity float64 // the probability that a worker uses its host's own account
+	Rewrites float64 // the probability that Dovecot replaces the UID list instead of appending
 
 	StallsOnly bool // see injectStalls
 	UIDList    bool // see runUIDList
@@ -70,7 +71,7 @@ func drawConfig(seed uint64) config {
 	case seed%stallsEvery == 0:
 		c.StallsOnly, c.Timeout, c.StandbyOSDs = true, 30*time.Second, 0
 	case seed%uidListEvery == 0:
-		c.planUIDList()
+		c.planUIDList(stream(seed, "plan"))
 	}
 	return c
 }

@@ -61,14 +61,20 @@ func (d *dovecot) run() {
 	}
 }
 
+// The probabilities of a pause. A lost lock does most harm just before a change of the list.
+const (
+	beforeChange = 0.4
+	elsewhere    = 0.05
+)
+
 // pause offers the next fault a moment under the lock. The process may then sleep through that fault.
-func (d *dovecot) pause() {
-	if !chance(d.rng, 0.2) {
+func (d *dovecot) pause(probability float64) {
+	if !chance(d.rng, probability) {
 		return
 	}
 	select {
 	case d.sim.activity <- activity{host: d.next.host, account: d.sim.model.accounts[0]}:
-		time.Sleep(pick(d.rng, 0, upTo(d.rng, time.Second), 20*time.Second))
+		time.Sleep(pick(d.rng, upTo(d.rng, 0, time.Second), 20*time.Second, 20*time.Second))
 	default:
 	}
 }
@@ -86,9 +92,9 @@ func (d *dovecot) withLock(fn func() error) error {
 		} else if err != nil {
 			return err
 		}
-		d.pause()
+		d.pause(elsewhere)
 		err = fn()
-		d.pause()
+		d.pause(elsewhere)
 		return errors.Join(err, d.close(lock), d.unlink(maildir.UIDListLock))
 	}
 }
@@ -108,7 +114,7 @@ func (d *dovecot) assignUID() (err error) {
 	}
 	d.sim.checkUIDList(want, d.list, d.next.message)
 	d.next.uid = strings.Count(d.list, "\n") + 1
-	if exists && chance(d.rng, 0.6) {
+	if exists && !chance(d.rng, d.sim.cfg.Rewrites) {
 		err = d.store(f, d.next.line(), len(d.list))
 	} else {
 		err = d.rewrite()
@@ -121,17 +127,17 @@ func (d *dovecot) assignUID() (err error) {
 }
 
 func (d *dovecot) store(f *fence.File, text string, off int) error {
-	d.pause()
+	d.pause(beforeChange)
 	if err := d.write(f, text, off); err != nil {
 		return err
 	}
-	d.pause()
+	d.pause(elsewhere)
 	return d.fsync(f)
 }
 
 func (d *dovecot) rewrite() error {
 	const temporary = maildir.UIDListFile + ".tmp"
-	d.pause()
+	d.pause(elsewhere)
 	if err := d.unlink(temporary); err != nil && !errors.Is(err, objstore.NotFound) {
 		return err
 	}
@@ -142,6 +148,6 @@ func (d *dovecot) rewrite() error {
 	if err := errors.Join(d.store(f, d.list+d.next.line(), 0), d.close(f)); err != nil {
 		return err
 	}
-	d.pause()
+	d.pause(beforeChange)
 	return d.renameDurably(temporary, maildir.UIDListFile)
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -29,7 +30,8 @@ var (
 	}
 )
 
-func (c *config) planUIDList() {
+func (c *config) planUIDList(r *rand.Rand) {
+	c.Rewrites = pick(r, 0, 0.4) // a late append does no harm to a list that has been replaced
 	c.UIDList, c.Hosts, c.Accounts, c.Workers = true, 2, 1, min(c.Workers, 2)
 	c.MetaPGs, c.StandbyOSDs, c.TierAge, c.Quota, c.Shipped = 1, 0, 0, false, false
 }
