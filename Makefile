@@ -138,7 +138,7 @@ BUBBLES = ./objstore/client ./objstore/pool/layer
 SEQUENTIAL = ./mon/balance ./objstore/crush ./objstore/volume
 
 # Packages whose tests use the race detector: in CI, and at full size.
-RACE_SHORT = /(fusefs|diskcache|chunkstore|seal|guard)$$
+RACE_SHORT = /(fusefs|conn|inotify|kernelcache|fence|diskcache|chunkstore|seal|guard)$$
 RACE = $$(go list ./... | grep -v -e /test/ $(patsubst .%,-e '%$$',$(BUBBLES) $(SEQUENTIAL)) | sed 's/$$/$$/' | paste -sd '|')
 
 # The race detector needs a second build of most dependencies, so only CI sets WITH_RACE.

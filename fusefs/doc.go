@@ -36,7 +36,7 @@
 // A goroutine takes locks from top to bottom, and no two of one line:
 //
 //  1. The kernel's locks, which a request holds when it arrives.
-//  2. The turn of a kernelcache.Size. It alone is held across requests to the store.
+//  2. The turn of a kernelcache.Size. No other lock of the mount is held across requests to the store.
 //  3. openFile.mu; the mutex of a replay; inotify.Replayer.mu, and then that of its queue.
 //  4. The locks of cachefs and the client, in their own order.
 //  5. The mutexes of restart.Table and restart.Gates; slowLookups.mu.

@@ -86,10 +86,11 @@ func (g *Guard) EndSession(thread uint32, v objstore.VolumeID) {
 
 // Track attributes a file to a thread that has opened it for writing in a cluster. Only the first
 // call of Track or Locked for a file counts.
-func (g *Guard) Track(f *File, thread uint32) (first bool) { return g.files.track(f, thread) }
+func (g *Guard) Track(f *File, thread uint32) { g.files.track(f, thread) }
 
 // Locked is Track for a thread that has just locked the file. Under this new lock, Dovecot would
 // finish the transaction that it began under a lost one, so such a process is kicked.
+// The result says whether this call has counted.
 func (g *Guard) Locked(f *File, thread uint32) (first bool) {
 	v := f.Ino().Volume()
 	if g.files.check(thread, v, anyFile) != nil || g.lockFiles.HasLost(thread, v, maildir.UIDListLock) {
