@@ -47,13 +47,13 @@ func (d *dovecot) run() {
 	s.trace.add(opEvent, "%s: assign UID %d: error %v", d.next.message, d.next.uid, err)
 	switch {
 	case d.HasEnded():
-		s.trace.count("fencing: a session is killed")
+		s.trace.count(sessionKilled)
 	case d.refused && d.next.uid != 0:
 		// After such an error, Dovecot replaces the list by what it remembers.
 		err := d.withLock(d.rewrite)
 		s.trace.add(opEvent, "%s: rewrite the UID list from memory: error %v", d.next.message, err)
 		if errors.Is(err, objstore.Fenced) {
-			s.trace.count("fencing: a barred process is refused")
+			s.trace.count(barredRefused)
 		}
 	}
 	if err != nil && !s.explained(err) {

@@ -14,8 +14,12 @@ import (
 )
 
 const (
-	uidListEvery  = 11 // seeds that are a multiple of it have two hosts on one UID list
-	uidListFaults = 10
+	uidListEvery = 11 // seeds that are a multiple of it have two hosts on one UID list
+
+	// A run has more than minFaults only until it has counted both results of a kick.
+	minFaults, maxFaults = 10, 45
+	sessionKilled        = "fencing: a session is killed"
+	barredRefused        = "fencing: a barred process is refused"
 )
 
 // Half of the faults take the lock from its owner.
@@ -42,7 +46,10 @@ func (s *simulation) runUIDList() {
 	s.startHosts()
 	s.phase("inject faults")
 	r := stream(s.opt.Seed, "faults")
-	for range uidListFaults {
+	for n := range maxFaults {
+		if counts := s.trace.counted(); n >= minFaults && counts[sessionKilled] > 0 && counts[barredRefused] > 0 {
+			break
+		}
 		kind, owner := pick(r, leaseFault, pick(r, otherFaults...)), <-s.activity
 		in := &injection{simulation: s, name: kind.name, rng: r, host: s.hosts[owner.host], node: pick(r, s.osds...)}
 		in.node, in.length = in.leaderOf(owner.account), upTo(r, 3*time.Second, 20*time.Second)
