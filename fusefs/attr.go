@@ -60,7 +60,7 @@ func (r *raw) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 		r.guard.StatFailed(in.Pid, objstore.Ino(in.NodeId), err)
 		return r.status(opGetAttr, &in.InHeader, err)
 	}
-	if lostgroup.Closed(a) && in.Uid != 0 {
+	if lostgroup.DefersMail(a) && in.Uid != 0 {
 		return fuse.EAGAIN // as in Lookup, which may not have read the attributes
 	}
 	if st := r.guardStat(in); !st.Ok() {

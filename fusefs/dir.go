@@ -44,7 +44,7 @@ func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *
 		r.guard.StatFailed(in.Pid, dir, err)
 		return r.status(opLookup, in, err)
 	}
-	closed := lostgroup.Closed(a)
+	closed := lostgroup.DefersMail(a)
 	if closed && in.Uid != 0 {
 		return fuse.EAGAIN // some delivery agents bounce mail at the kernel's EACCES
 	}

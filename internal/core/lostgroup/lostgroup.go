@@ -13,10 +13,18 @@ import (
 const KeepBodies = 30 * 24 * time.Hour
 
 // ClosedMode is the mode of the empty directory that replaces a lost account. Root owns it.
-const ClosedMode = objstore.ModeDir | 0o1000
+const ClosedMode = objstore.ModeDir | DefersMode
 
 // Closed reports whether an inode is the top of a lost account that awaits its restore.
 func Closed(a objstore.Attr) bool { return a.Mode == ClosedMode && a.Uid == 0 && a.Ino.IsVolumeRoot() }
+
+// DefersMode is the sticky bit. With it, a restore closes an account that root owns.
+const DefersMode = 0o1000
+
+// DefersMail reports whether an inode is the top of an account that awaits its restore, or the end of it.
+func DefersMail(a objstore.Attr) bool {
+	return a.Mode&(DefersMode|0o077) == DefersMode && a.Uid == 0 && a.Ino.IsVolumeRoot()
+}
 
 // Record is the latest loss of some volumes. The zero value means that there was none.
 type Record objstore.LostGroup

@@ -22,6 +22,10 @@ const (
 	markPrefix    = ".temp.pillarbox-restore."
 )
 
+// ClosedMode is the mode of an unfinished Target. The mount defers the mail of such an account;
+// see lostgroup.DefersMail.
+const ClosedMode = fs.ModeSticky | 0o700
+
 // Target is the destination of Tree. Until the copy is complete, only the caller's user can
 // enter it, and it has an empty file whose name identifies the source.
 type Target struct {
@@ -67,11 +71,11 @@ func (t Target) Check() error {
 }
 
 func (t Target) begin() error {
-	if err := os.MkdirAll(t.Dir, 0o700); err != nil || t.Interrupted() {
+	if err := os.MkdirAll(t.Dir, ClosedMode); err != nil || t.Interrupted() {
 		return err
 	}
 	if !IsLostAccount(t.Dir) { // that one is closed already
-		if err := errors.Join(os.Lchown(t.Dir, os.Geteuid(), -1), os.Chmod(t.Dir, 0o700)); err != nil {
+		if err := errors.Join(os.Lchown(t.Dir, os.Geteuid(), -1), os.Chmod(t.Dir, ClosedMode)); err != nil {
 			return err
 		}
 	}

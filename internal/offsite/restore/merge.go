@@ -251,7 +251,7 @@ func (m *merger) copyAccount(ctx context.Context, rd *reader, s *trash.Snapshot,
 		damaged, err := c.DamagedMail(ctx)
 		return &export.Report{Damaged: damaged}, err
 	}
-	err := os.Mkdir(s.Path, 0o700)
+	err := os.Mkdir(s.Path, export.ClosedMode)
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
