@@ -89,7 +89,11 @@ func mergedText(m *restore.Merged, dryRun bool, began time.Time) string {
 		}
 	}
 	for _, a := range m.Accounts {
-		fmt.Fprintf(&text, "%s the whole account %s\n", verb, terminal.Quote(a.Path))
+		what := "the whole account"
+		if slices.ContainsFunc(m.Failed, func(f restore.File) bool { return strings.HasPrefix(f.Path, a.Path+"/") }) {
+			what = "a part of the account"
+		}
+		fmt.Fprintf(&text, "%s %s %s\n", verb, what, terminal.Quote(a.Path))
 		if !dryRun {
 			fmt.Fprintf(&text, "  To keep new mail from reusing UIDs, run: pillarbox skip-uids --since %s %s\n", formatTime(began), terminal.Escape(shellQuote(a.Path)))
 		}

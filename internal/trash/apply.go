@@ -19,6 +19,7 @@ import (
 
 // apply begins with subscriptions and rights. After an interruption, the folders would no longer look new.
 func (p *plan) apply(ctx context.Context) error {
+	p.createClosed(ctx)
 	dirs := p.newDirs()
 	for _, d := range dirs {
 		d.missing = true

@@ -28,6 +28,9 @@ func (p *plan) check(ctx context.Context) error {
 	if len(p.mail()) == 0 {
 		return nil
 	}
+	if err := p.checkClosed(); err != nil {
+		return err
+	}
 	p.user = p.seq.user(ctx, p.target)
 	if err := p.checkAccess(ctx); err != nil {
 		return err

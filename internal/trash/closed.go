@@ -1,15 +1,19 @@
 package trash
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
@@ -19,7 +23,11 @@ import (
 // The highest directory that returns with a dbox is therefore closed until its last file is back.
 
 // closedMode and the owner root identify a closed directory, also after an interruption.
-const closedMode = unix.S_ISVTX | 0o700
+// It differs from the mode of an account that a backup is filling.
+const closedMode = lostgroup.DefersMode | 0o500
+
+var errLeftClosed = errors.New("an interrupted 'trash restore' has left this directory closed, and its new mail is deferred; " +
+	"repeat that command, with a --since that still covers the removal")
 
 // NoteClosed is for the dry run of a restore that closes an account.
 const NoteClosed = "Dovecot cannot open a removed account until all of it is back, and defers its new mail until then"
@@ -32,7 +40,7 @@ func isClosed(path string) bool {
 // planClosed finds the directories to close, and those that an interrupted restore has left closed.
 func (p *plan) planClosed() {
 	p.closed = map[string]*directory{}
-	if p.snapshot != nil || p.To.IsSet() || p.tree.volume == objstore.RootVolume {
+	if p.snapshot != nil || p.To.IsSet() || p.tree.volume == objstore.RootVolume || os.Geteuid() != 0 {
 		return
 	}
 	seen := map[*directory]bool{}
@@ -52,6 +60,9 @@ func (p *plan) planClosed() {
 		if d := j.file.dir; !seen[d] && !j.isMessage() {
 			seen[d] = true
 			visit(d, true)
+			if folders := j.removedMdboxFolders(); folders != nil {
+				visit(folders, true)
+			}
 		}
 	}
 	for _, d := range p.dirs {
@@ -77,6 +88,50 @@ func (r *restore) inClosed(path string) bool {
 		}
 	}
 	return false
+}
+
+// removedMdboxFolders returns the directory with the folders of an mdbox file, if that is in the trash too.
+func (f *file) removedMdboxFolders() *directory {
+	if box := f.dir.parent; box != nil && !maildir.IsMessagePath(f.path()) && f.dir.removed() {
+		for _, d := range box.children {
+			if filepath.Base(d.path) == maildir.DboxFolders {
+				return d
+			}
+		}
+	}
+	return nil
+}
+
+// checkClosed refuses an mdbox that Dovecot has created again. Its folders would not match the earlier files.
+func (p *plan) checkClosed() error {
+	for _, j := range p.mail() {
+		if folders := j.removedMdboxFolders(); folders != nil && exists(folders.path, ".") && !p.inClosed(folders.path) {
+			return errDboxConflict
+		}
+	}
+	return nil
+}
+
+// createClosed is the plan's first write. If it fails, everything stays in the trash, so that no dbox is split.
+func (p *plan) createClosed(ctx context.Context) {
+	for _, path := range slices.Sorted(maps.Keys(p.closed)) { // Dovecot too begins with an mdbox's folders
+		if err := p.ensure(ctx, p.closed[path]); err != nil {
+			for _, j := range p.jobs {
+				j.err = cmp.Or(j.err, err)
+			}
+			p.dirs, p.rights, p.refused[p.tree.top.path] = nil, nil, true
+			return
+		}
+	}
+}
+
+// reportClosed names the closed directories of an account that the options select nothing from.
+func (r *restore) reportClosed(t *tree) {
+	for _, d := range append([]*directory{t.top}, t.dirs...) {
+		if t.volume != objstore.RootVolume && isClosed(d.path) {
+			r.fail(d.path, errLeftClosed)
+		}
+	}
 }
 
 // makeClosed fails if Dovecot has created the directory since the plan.

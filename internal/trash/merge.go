@@ -46,6 +46,9 @@ func (s *Sequence) PlanMerge(ctx context.Context, c *Comparison, opt RestoreOpti
 	if err := opt.To.check(s.mount); err != nil {
 		return nil, err
 	}
+	if isClosed(c.tree.top.path) || slices.ContainsFunc(c.Dboxes, func(b Dbox) bool { return isClosed(b.Path) }) {
+		return nil, errLeftClosed
+	}
 	var dirs []*directory
 	t := c.tree.tree
 	if t.files = c.missing; !opt.To.IsSet() && !c.inboxOnly {

@@ -61,7 +61,7 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	r.askLayout(ctx, p.target)
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.total += int64(len(files))
-	imported, err := r.importedAgain(ctx, files)
+	imported, err := r.importedAgain(ctx, t, files)
 	if err != nil {
 		return nil, err
 	}

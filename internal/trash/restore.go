@@ -119,6 +119,7 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		return err
 	}
 	if r.noteTrashFolder(t, files); len(files)+len(dirs) == 0 {
+		r.reportClosed(t)
 		return nil
 	}
 	var doubt error

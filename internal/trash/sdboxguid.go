@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -28,12 +30,20 @@ func parseSdboxGUID(end []byte) string {
 }
 
 // importedAgain finds the sdbox messages that a restore from a backup has returned under other file names.
-func (m *Mount) importedAgain(ctx context.Context, files []*file) (map[*file]bool, error) {
+// As in returnedElsewhere, an expunged message may be in another folder by now.
+func (m *Mount) importedAgain(ctx context.Context, t *tree, files []*file) (map[*file]bool, error) {
 	byDir, found := map[string][]*file{}, map[*file]bool{}
 	for _, f := range files {
 		if !f.isMessage() && maildir.IsMessagePath(f.path()) {
 			byDir[f.dir.path] = append(byDir[f.dir.path], f)
 		}
+	}
+	if len(byDir) == 0 {
+		return nil, nil
+	}
+	anywhere, err := m.sdboxGUIDsOf(t, files[len(files)-1].Deleted)
+	if err != nil {
+		return nil, err
 	}
 	for dir, files := range byDir {
 		live, err := m.sdboxGUIDs(dir, files[len(files)-1].Deleted)
@@ -42,12 +52,30 @@ func (m *Mount) importedAgain(ctx context.Context, files []*file) (map[*file]boo
 		}
 		for _, f := range files {
 			var end bytes.Buffer
-			if len(live) > 0 && m.readRange(ctx, &end, f, f.Attr.Size-min(f.Attr.Size, maxTrailer), f.Attr.Size) == nil { // the check reports errors
-				found[f] = live[parseSdboxGUID(end.Bytes())]
+			if len(live)+len(anywhere) > 0 && m.readRange(ctx, &end, f, f.Attr.Size-min(f.Attr.Size, maxTrailer), f.Attr.Size) == nil { // the check reports errors
+				guid := parseSdboxGUID(end.Bytes())
+				lastCopy := f.Attr.Nlink == 0 && !f.dir.removed() && f.path() != m.Path
+				found[f] = live[guid] || lastCopy && anywhere[guid]
 			}
 		}
 	}
 	return found, nil
+}
+
+// sdboxGUIDsOf is sdboxGUIDs for all folders of an account, except the IMAP folder Trash.
+func (m *Mount) sdboxGUIDsOf(t *tree, since int64) (map[string]bool, error) {
+	all := map[string]bool{}
+	for _, d := range t.known {
+		if d == nil || d.removed() || filepath.Base(d.path) != maildir.DboxMails || isTrashFolder(t.top.path, d.path) {
+			continue
+		}
+		guids, err := m.sdboxGUIDs(d.path, since)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(all, guids)
+	}
+	return all, nil
 }
 
 // sdboxGUIDs returns the GUIDs of the messages that a live folder has received since a time.

@@ -109,6 +109,20 @@ func TestEmptiedMailReturnsOnce(t *testing.T) {
 	u.wantTen(t, "Work", "both restores")
 }
 
+func TestMovedSdboxMailReturnsOnce(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "mail_location = sdbox:~/sdbox")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Work")
+	s.backUp(t)
+	expungeAll(t, c, "Work", 10)
+	s.restore(t, "restored 10 messages", "--dovecot-conf", u.conf, u.home)
+	selectBox(t, c, "Work")
+	_, err := c.Move(all(), "INBOX").Wait()
+	ok(t, "MOVE", err)
+	wantOutput(t, false, "files restored: 0", "trash", "restore", u.home)
+}
+
 func TestRestoreReplacedMessages(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
 	u := newLayoutUser(t, s.site, "")

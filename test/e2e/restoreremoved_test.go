@@ -30,14 +30,12 @@ func TestDeliveryDuringDboxRestore(t *testing.T) {
 				return save.Run()
 			}
 
-			first := exec.Command(harness.Binary(t), append(restore, u.home)...)
-			ok(t, "starting the restore", first.Start())
-			for end := time.Now().Add(time.Minute); !exists(u.home) && time.Now().Before(end); {
-				time.Sleep(time.Millisecond)
-			}
-			ok(t, "killing the restore", first.Process.Kill())
-			_ = first.Wait() // it reports the signal
+			killOnceCreated(t, u.home, append(restore, u.home)...)
 			deferred := deliver() != nil
+			if deferred {
+				wantDeferral(t, u.home)
+				wantOutput(t, true, "has left this directory closed", append(restore, "--until", "1h", u.home)...)
+			}
 			if harness.Run(t, append(restore, u.home)...); deferred {
 				ok(t, "the repeated delivery", deliver())
 			}
@@ -47,6 +45,53 @@ func TestDeliveryDuringDboxRestore(t *testing.T) {
 			}
 		})
 	}
+}
+
+// wantDeferral expects EAGAIN, because some delivery agents bounce mail at EACCES.
+func wantDeferral(t *testing.T, home string) {
+	t.Helper()
+	if out, _ := command(vmailID, "touch", home+"/new-mail").CombinedOutput(); !strings.Contains(string(out), "temporarily unavailable") {
+		t.Errorf("a delivery to a closed account: %q", out)
+	}
+}
+
+func TestAccountFromBackupDefersMail(t *testing.T) {
+	s := newBackedUpSite(t)
+	home := s.writeInbox(t, "alice", 500)
+	s.backUp(t)
+	ok(t, "removing the account", os.RemoveAll(home))
+	killOnceCreated(t, home+"/Maildir", append(s.command("restore"), home)...)
+	wantDeferral(t, home)
+	s.restore(t, "It has 500 Maildir messages", home)
+	must(t, vmailID, "touch", home+"/new-mail")
+}
+
+// killOnceCreated runs a command until a path exists.
+func killOnceCreated(t *testing.T, path string, args ...string) {
+	t.Helper()
+	cmd := exec.Command(harness.Binary(t), args...)
+	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
+	ok(t, "starting the command", cmd.Start())
+	for end := time.Now().Add(time.Minute); !exists(path) && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
+	ok(t, "killing the command", cmd.Process.Kill())
+	_ = cmd.Wait() // it reports the signal
+}
+
+// TestMdboxIsNotSplit restores an mdbox that a delivery has begun to create again.
+func TestMdboxIsNotSplit(t *testing.T) {
+	u := newLayoutUser(t, newBackedUpSiteWithTrash(t).site, "mail_location = mdbox:~/mdbox")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Work")
+	ok(t, "LOGOUT", c.Logout().Wait())
+	harness.Eventually(t, "the mdbox is removed", func() bool { return os.RemoveAll(u.home+"/mdbox") == nil })
+	must(t, vmailID, "mkdir", "-p", u.home+"/mdbox/mailboxes")
+	restore := []string{"trash", "restore", "--dovecot-conf", u.conf, u.home}
+	wantOutput(t, true, "move the new account or folder aside", restore...)
+	ok(t, "moving the mdbox aside", os.Rename(u.home+"/mdbox", u.home+"/aside"))
+	harness.Run(t, restore...)
+	u.wantTen(t, "Work", "the second restore", "Tax")
 }
 
 func TestRestoreChecksAccess(t *testing.T) {
