@@ -108,14 +108,15 @@ func listTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 	}), err)
 }
 
-func restoreTrash(c *cli.Context, m *trash.Mount, p trash.Period) (err error) {
-	bar := newBar("restoring")
-	opt := trash.RestoreOptions{
-		Period: p, KeepDeleted: c.Bool("keep-deleted-flag"), AllFiles: c.Bool("all-files"), DryRun: c.Bool("dry-run"), DovecotConf: c.String("dovecot-conf"),
-		Progress: func(done, total int64) { bar.show("restoring", done, total) },
-	}
-	if opt.To, err = targetFolder(c); err != nil {
+func restoreTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
+	to, err := targetFolder(c)
+	if err != nil {
 		return err
+	}
+	bar := startProgress(c.App.ErrWriter, "restoring")
+	opt := trash.RestoreOptions{
+		Period: p, To: to, KeepDeleted: c.Bool("keep-deleted-flag"), AllFiles: c.Bool("all-files"), DryRun: c.Bool("dry-run"), DovecotConf: c.String("dovecot-conf"),
+		Progress: func(done, total int64) { bar.show("restoring", done, total) },
 	}
 	r, err := m.Restore(c.Context, opt)
 	bar.close()

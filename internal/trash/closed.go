@@ -26,7 +26,7 @@ import (
 // It differs from the mode of an account that a backup is filling.
 const closedMode = lostgroup.DefersMode | 0o500
 
-var errLeftClosed = errors.New("an interrupted 'trash restore' has left this directory closed, and its new mail is deferred; " +
+var errLeftClosed = errors.New("an interrupted 'trash restore' has left the account closed, and its new mail is deferred; " +
 	"repeat that command, with a --since that still covers the removal")
 
 // NoteClosed is for the dry run of a restore that closes an account.

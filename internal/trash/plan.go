@@ -69,7 +69,6 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	if err != nil {
 		return nil, err
 	}
-	blocked := dboxConflicts(files)
 	for _, f := range files {
 		j := &job{file: f, dir: f.dir.path, name: f.Name}
 		switch {
@@ -77,14 +76,18 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 			j.err = unix.EEXIST
 		case r.To.IsSet() && !f.isMessage():
 			j.err = errDboxElsewhere
-		case blocked(f.dir):
-			j.err = errDboxConflict
 		case f.isMessage():
 			j.err = r.planMessage(ctx, j)
 		default:
 			j.err = r.planFile(f)
 		}
 		p.jobs = append(p.jobs, j)
+	}
+	blocked := dboxConflicts(files) // after planFile, which takes a file that Dovecot has just created for the restored one
+	for _, j := range p.jobs {
+		if blocked(j.file.dir) && !imported[j.file] && !returned[j.file] && !r.To.IsSet() {
+			j.err = errDboxConflict
+		}
 	}
 	// The directories of S3 uploads are of no use without their parts.
 	p.dirs = slices.DeleteFunc(dirs, func(d *directory) bool {

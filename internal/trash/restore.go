@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"pillarbox/internal/audit"
@@ -124,11 +125,9 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	}
 	var doubt error
 	top.replaced = top.removed() && exists(top.path, ".") && !isUnfinished(top.path, top.attr) && !isClosed(top.path)
-	if reused := top.replaced || top.removed() && r.named[top.path]; reused && r.To.path == "" {
-		if doubt = r.checkReusedName(top.path); doubt == nil && len(files) > 0 {
-			r.note(fmt.Sprintf("this includes files of an earlier account %q, which was removed at %s; --since can leave them out",
-				top.path, time.Unix(0, top.deleted).Format(time.DateTime)))
-		}
+	reused := (top.replaced || top.removed() && r.named[top.path]) && r.To.path == ""
+	if reused {
+		doubt = r.checkReusedName(top.path)
 	}
 	r.named[top.path] = true
 	r.seq.NeedsSpace = r.held // otherwise each batch frees its entries
@@ -146,6 +145,10 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		return nil
 	} else if err != nil {
 		return p.explainClosed(err)
+	}
+	if reused && slices.ContainsFunc(p.jobs, func(j *job) bool { return j.err == nil }) {
+		r.note(fmt.Sprintf("this includes files of an earlier account %q, which was removed at %s; --since can leave them out",
+			top.path, time.Unix(0, top.deleted).Format(time.DateTime)))
 	}
 	return errors.Join(r.finish(ctx, p.target), p.restoreHome(ctx, home))
 }

@@ -34,7 +34,7 @@ func TestDeliveryDuringDboxRestore(t *testing.T) {
 			deferred := deliver() != nil
 			if deferred {
 				wantDeferral(t, u.home)
-				wantOutput(t, true, "has left this directory closed", append(restore, "--until", "1h", u.home)...)
+				wantOutput(t, true, "has left the account closed", append(restore, "--until", "1h", u.home)...)
 			}
 			if harness.Run(t, append(restore, u.home)...); deferred {
 				ok(t, "the repeated delivery", deliver())
