@@ -17,7 +17,6 @@ import (
 var maySpellMailNames = []string{
 	"internal/core/maildir",
 	"cmd/internal/bench", "internal/sim", // they imitate a mail server
-	"fusefs", // not converted yet
 }
 
 func TestMailNamesAreInOnePackage(t *testing.T) {
