@@ -54,6 +54,7 @@ func (p *plan) planClosed() {
 		}
 		if top != nil && p.closed[top.path] == nil {
 			p.closed[top.path] = top
+			top.users++ // its entry stays in the trash until reopen
 		}
 	}
 	for _, j := range p.mail() {
@@ -158,6 +159,8 @@ func (p *plan) reopen(ctx context.Context) error {
 			}
 		}
 		delete(p.closed, path)
+		d.users--
+		p.gone.release(d)
 	}
 	return nil
 }

@@ -125,7 +125,8 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	}
 	var doubt error
 	top.replaced = top.removed() && exists(top.path, ".") && !isUnfinished(top.path, top.attr) && !isClosed(top.path)
-	reused := (top.replaced || top.removed() && r.named[top.path]) && r.To.path == ""
+	hasSuccessor := top.replaced || top.removed() && r.named[top.path]
+	reused := hasSuccessor && r.To.path == ""
 	if reused {
 		doubt = r.checkReusedName(top.path)
 	}
