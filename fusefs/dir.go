@@ -27,7 +27,7 @@ func (r *raw) lookup(wait context.Context, in *fuse.InHeader, name string, out *
 	dir := objstore.Ino(in.NodeId)
 	t := r.cache.BeginLookup(dir, name)
 	a, err := r.guard.Lookup(wait, dir, name)
-	if err != nil && wait.Err() != nil {
+	if err != nil && wait.Err() != nil && !errors.Is(err, objstore.NotFound) { // an absent name is a result
 		return fuse.EINTR
 	}
 	if err == nil && a.IsDir() {

@@ -86,3 +86,15 @@ func TestManyStalledCallsDelayOthersBriefly(t *testing.T) {
 		})
 	}
 }
+
+// A lookup that has its result must leave the call's only restart to the change.
+func TestLateLookupSparesTheRestart(t *testing.T) {
+	m := mountStalling(t)
+	m.ask("stall Rename")
+	defer m.ask("release")
+	stalled := start(func() error { return unix.Rename(m.at("alice/tmp/a"), m.at("alice/new", lateName)) })
+	harness.Eventually(t, "the rename stalls", func() bool { return m.count("blocked") > 0 })
+	m.check(m.result("another account's rename", start(func() error { return unix.Rename(m.at("bob/tmp/a"), m.at("bob/new/a")) })))
+	m.ask("release")
+	m.check(m.result("the stalled rename", stalled))
+}

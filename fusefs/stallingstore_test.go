@@ -12,6 +12,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/storetest"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )
@@ -115,6 +116,9 @@ func (s *stallingStore) Apply(ctx context.Context, c objstore.Change, p objstore
 	return res, errors.Join(err, s.block(ctx, kind, c.Volume()))
 }
 
+// lateName is a name whose lookups end just after their limit.
+const lateName = "late"
+
 // racedPrefix begins the names that another host creates just before this one.
 const racedPrefix = "raced"
 
@@ -132,6 +136,9 @@ func (s *stallingStore) Lookup(ctx context.Context, dir objstore.Ino, name strin
 		return objstore.Attr{}, err
 	}
 	a, err := s.Store.Lookup(ctx, dir, name)
+	if name == lateName {
+		_ = wait.Sleep(ctx, 2*stallLimit) // the result stands, even if the mount has stopped waiting
+	}
 	if err != nil {
 		return a, err
 	}
