@@ -239,7 +239,7 @@ soak: runner kubernetes-deps fuzz sim stalls
 
 # Generates docs/reference/commands.md from the command line's help, and health.md from the table of health codes.
 docs:
-	go test -count=1 -run '^Test(Command|Health)Reference$$' ./cmd/pillarbox ./internal/health -update
+	go test -count=1 -run '^Test(Command|Health)Reference$$' ./cmd/pillarbox ./internal/core/healthcode -update
 
 # Runs the console blocks of the manual on test hosts, and rewrites the output that has changed.
 .PHONY: walkthroughs

@@ -178,6 +178,7 @@ var (
 		Severity string
 		Summary  string
 		Detail   []string
+		Planned  bool
 	}{})
 	_ = OSDStatus(struct {
 		objstore.OSDInfo

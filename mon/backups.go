@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/mon/internal/db"
@@ -191,12 +192,12 @@ func (m *Monitor) NoteBackups(ctx context.Context, st *Status) {
 		failures.Check(st, m.now())
 	}
 	if b.Needed {
-		st.Add(HealthCheck{Code: "BACKUP_MISSING", Severity: HealthWarn, Summary: "migrated mail has no backup", Detail: []string{
-			"the backups of the old storage no longer cover the moved accounts, and no complete backup of the store began after they moved"}})
+		status.Raise(st, healthcode.BackupMissing, "migrated mail has no backup", []string{
+			"the backups of the old storage no longer cover the moved accounts, and no complete backup of the store began after they moved"})
 	}
 	if b.UncopiedKey != "" {
-		st.Add(HealthCheck{Code: "KEY_COPY_OLD", Severity: HealthWarn, Summary: "the checked copy of the key file is out of date", Detail: []string{
-			"it lacks master key " + terminal.Escape(b.UncopiedKey) + ", which a restore needs for new and rewrapped accounts"}})
+		status.Raise(st, healthcode.KeyCopyOld, "the checked copy of the key file is out of date", []string{
+			"it lacks master key " + terminal.Escape(b.UncopiedKey) + ", which a restore needs for new and rewrapped accounts"})
 	}
 	if err != nil || cmp.Or(b.MaxAgeSeconds, b.DefaultMaxAgeSeconds) > 0 {
 		status.CheckBackups(st, b, m.now())

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/status"
 )
@@ -152,5 +153,5 @@ func checkClocks(st *Status, readings []reading) {
 	}
 	slices.Sort(detail)
 	detail = slices.Compact(detail)
-	status.Note(st, "CLOCK_SKEW", HealthWarn, plural.Word(len(detail), "%d member has a wrong clock", "%d members have a wrong clock"), detail)
+	status.Note(st, healthcode.ClockSkew, plural.Word(len(detail), "%d member has a wrong clock", "%d members have a wrong clock"), detail)
 }

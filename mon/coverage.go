@@ -54,10 +54,10 @@ func (m *Monitor) noteCoverage(ctx context.Context, st *Status, cm *objstore.Map
 				pools = append(pools, fmt.Sprintf("the shipper has not confirmed that it covers the files in pool %s; %s", p.Name, advice))
 			}
 		}
-		status.Note(st, string(objstore.PoolNotCovered), HealthWarn, plural.Word(len(pools), "log shipping may not cover the files in %d pool", "log shipping may not cover the files in %d pools"), pools)
+		status.Note(st, objstore.PoolNotCovered, plural.Word(len(pools), "log shipping may not cover the files in %d pool", "log shipping may not cover the files in %d pools"), pools)
 	} else if files := *st.Uncovered; files > 0 {
 		detail := fmt.Sprintf("a restore would lack %s; %s", plural.Count(files, "file", "files"), advice)
-		st.Add(HealthCheck{Code: string(objstore.PoolNotCovered), Severity: HealthWarn, Summary: fmt.Sprintf("log shipping does not cover %s", plural.Count(files, "file", "files")), Detail: []string{detail}})
+		status.Raise(st, objstore.PoolNotCovered, fmt.Sprintf("log shipping does not cover %s", plural.Count(files, "file", "files")), []string{detail})
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore/durable"
@@ -109,5 +110,5 @@ func noteDamagedMonitors(st *Status, mons map[string]announced) {
 }
 
 func noteDamaged(st *Status, detail []string) {
-	status.Note(st, "MON_DAMAGED", HealthErr, plural.Word(len(detail), "%d monitor has damaged files", "%d monitors have damaged files"), detail)
+	status.Note(st, healthcode.MonDamaged, plural.Word(len(detail), "%d monitor has damaged files", "%d monitors have damaged files"), detail)
 }

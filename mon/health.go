@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/internal/status"
+	"pillarbox/objstore"
 )
 
 // Status looks at the cluster.
@@ -38,11 +40,11 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 			ending = append(ending, fmt.Sprintf("osd.%d: %s", o.ID, o.Report.Unrenewed))
 		}
 	}
-	status.Note(st, "CERT_ENDING", HealthWarn, plural.Word(len(ending), "%d certificate is expiring and cannot be renewed", "%d certificates are expiring and cannot be renewed"), ending)
-	status.Note(st, "MON_DOWN", HealthWarn, plural.Word(len(away), "%d monitor down", "%d monitors down"), away)
+	status.Note(st, objstore.CertEnding, plural.Word(len(ending), "%d certificate is expiring and cannot be renewed", "%d certificates are expiring and cannot be renewed"), ending)
+	status.Note(st, healthcode.MonDown, plural.Word(len(away), "%d monitor down", "%d monitors down"), away)
 	noteDamagedMonitors(st, mons)
 	if newest := newerMap(cm, there); newest != nil {
-		status.Note(st, "MON_FORGOT", HealthErr, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
+		status.Note(st, healthcode.MonForgot, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})
 	}
 	status.CheckOSDs(st, cm, m.outage.Observe(time.Now(), status.Leaderless(cm, there) > 0), cm.Balancer.StepEpoch == cm.Epoch)
 	if err := noteUnfound(ctx, m, st, cm, there); err != nil {
@@ -67,7 +69,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	if few := poolsWithFewPGs(cm); len(few) > 0 {
 		// Groups cannot split during an upgrade, and the warning would hold up the next restart.
 		if down, outdated, err := m.unreadyDaemons(ctx, there); err != nil || len(down)+len(outdated) == 0 {
-			status.Note(st, "POOL_TOO_FEW_PGS", HealthWarn, plural.Word(len(few), "%d pool has too few placement groups", "%d pools have too few placement groups"), few)
+			status.Note(st, healthcode.PoolTooFewPGs, plural.Word(len(few), "%d pool has too few placement groups", "%d pools have too few placement groups"), few)
 		}
 	}
 	return st, nil

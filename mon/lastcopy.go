@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/failure"
 	"pillarbox/mon/internal/holders"
@@ -135,6 +136,6 @@ func noteUnfound(ctx context.Context, m *Monitor, st *Status, cm *objstore.Map, 
 		}
 		detail = append(detail, fmt.Sprintf("pool %s: some bodies may be only on %s; %s", cm.Pool(pool).Name, strings.Join(names, ", "), advice))
 	}
-	status.Note(st, status.CodeUnfound, HealthErr, "mail may be only on OSDs that are down or removed (pools: %d)", detail)
+	status.Note(st, healthcode.ChunksUnfound, "mail may be only on OSDs that are down or removed (pools: %d)", detail)
 	return err
 }

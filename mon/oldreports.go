@@ -9,7 +9,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/mon/internal/status"
+	"pillarbox/objstore"
 )
 
 // oldReportTime bounds the life of a dead OSD's report after a monitor's start, at which etcd renews all leases.
@@ -26,7 +28,7 @@ func noteOldReports(ctx context.Context, m *Monitor, st *Status) error {
 		return fmt.Errorf("read the OSDs' reports: %w", m.cause(err))
 	}
 	if len(st.OSDs) > 0 && !slices.ContainsFunc(res.Kvs, func(kv *mvccpb.KeyValue) bool { return kv.ModRevision > m.startRev }) {
-		status.Note(st, "PG_AVAILABILITY", HealthWarn, "volume availability is reduced or unknown (%d reason)", []string{"no OSD has reported since this monitor started"})
+		status.NoteAt(st, objstore.PGAvailability, healthcode.Unconfirmed, "volume availability is reduced or unknown (%d reason)", []string{"no OSD has reported since this monitor started"})
 	}
 	return nil
 }

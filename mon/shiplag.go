@@ -10,9 +10,11 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
 
@@ -66,7 +68,7 @@ func readShippedDamage(ctx context.Context, m *Monitor, b *BackupStatus) error {
 // NoteShippedDamage follows NoteBackups for a store that ships its log.
 func NoteShippedDamage(st *Status) {
 	if b := st.Backup; b != nil && b.ShippedDamage != "" {
-		st.Add(HealthCheck{Code: "POOL_UNRESTORABLE", Severity: HealthErr, Summary: "a restore cannot read the shipped data", Detail: []string{terminal.Escape(b.ShippedDamage)}})
+		status.Raise(st, healthcode.PoolUnrestorable, "a restore cannot read the shipped data", []string{terminal.Escape(b.ShippedDamage)})
 	}
 }
 
@@ -78,7 +80,7 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 	NoteShippedDamage(st)
 	why, revoked := m.shipperAbsence(ctx)
 	if why != "" {
-		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "log shipping is not running", Detail: []string{why}})
+		status.Raise(st, objstore.PoolBehind, "log shipping is not running", []string{why})
 	}
 	s, err := db.ReadRecord[ShippingStatus](ctx, database{m}, keyShipped, clientv3.WithSerializable())
 	if s == nil {
@@ -93,8 +95,8 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 	}
 	if s.Forked {
 		st.Shipping = s
-		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthErr, Summary: "log shipping has stopped, because the cluster has lost shipped changes",
-			Detail: []string{"the pool has mail that the cluster lacks; get it with 'pillarbox restore --copy' and 'pillarbox rescue', and ship to a new pool from an empty directory"}})
+		status.RaiseAt(st, objstore.PoolBehind, healthcode.Permanent, "log shipping has stopped, because the cluster has lost shipped changes",
+			[]string{"the pool has mail that the cluster lacks; get it with 'pillarbox restore --copy' and 'pillarbox rescue', and ship to a new pool from an empty directory"})
 		return nil
 	}
 	st.Shipping, s.LagSeconds = s, m.shippingLag.seconds(s.AsOf, m.now())
@@ -103,7 +105,7 @@ func (m *Monitor) noteShipping(ctx context.Context, st *Status) error {
 	}
 	if lag := time.Duration(*s.LagSeconds) * time.Second; lag > maxShippingLag {
 		detail := fmt.Sprintf("the changes of the last %v are not known to be shipped; check the provider, and run 'pillarbox health detail --data DIR' on the shipping host", lag)
-		st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "log shipping is behind", Detail: []string{detail}})
+		status.Raise(st, objstore.PoolBehind, "log shipping is behind", []string{detail})
 	}
 	return nil
 }
@@ -146,7 +148,7 @@ func noteSilentShipper(ctx context.Context, m *Monitor, st *Status) error {
 	for _, c := range clients {
 		if c.Connected && c.Kind == ShipperClient && c.Version != "" && !strings.HasPrefix(c.Version, "0.1.0") {
 			detail := fmt.Sprintf("the log shipper on host %q has no complete copy in its pool yet; run 'pillarbox health detail --data DIR' there", c.Host)
-			st.Add(HealthCheck{Code: string(objstore.PoolBehind), Severity: HealthWarn, Summary: "nothing is shipped yet", Detail: []string{detail}})
+			status.Raise(st, objstore.PoolBehind, "nothing is shipped yet", []string{detail})
 		}
 	}
 	return err

@@ -24,5 +24,5 @@ func noteUnshipped(st *Status, cm *objstore.Map) {
 		}
 	}
 	summary := plural.Word(len(pools), "%d external pool receives mail, but log shipping is off", "%d external pools receive mail, but log shipping is off")
-	status.Note(st, string(objstore.PoolNotShipped), HealthWarn, summary, pools)
+	status.Note(st, objstore.PoolNotShipped, summary, pools)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
@@ -50,6 +51,6 @@ func (e Evicted) Describe(ctx context.Context, tree objstore.Tree) (lines []stri
 // AddEvicted adds the lines of Evicted.Describe to the check that reports evictions.
 func AddEvicted(st *mon.Status, lines []string) {
 	if len(lines) > 0 {
-		st.Add(mon.HealthCheck{Code: "TRASH_EVICTED", Severity: mon.HealthWarn, Detail: lines})
+		add(st, healthcode.TrashEvicted, lines...)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/version"
@@ -19,13 +20,13 @@ import (
 )
 
 // IDsLow is the code for a range of IDs that is half used.
-const IDsLow objstore.HealthCode = "IDS_LOW"
+const IDsLow = healthcode.IDsLow
 
 // ClusterUnknown is the code of a report that covers a cluster's mount, but not the cluster.
-const ClusterUnknown objstore.HealthCode = "CLUSTER_UNKNOWN"
+const ClusterUnknown = healthcode.ClusterUnknown
 
 // PoolUnknown is the code of a report on a cluster that lacks the state of its external pools.
-const PoolUnknown objstore.HealthCode = "POOL_UNKNOWN"
+const PoolUnknown = healthcode.PoolUnknown
 
 // Raise adds a check to st for each error that is not nil. An error without a
 // health code means that the state of the store is unknown.
@@ -36,10 +37,17 @@ func Raise(st *mon.Status, errs ...error) {
 		}
 		p := &objstore.Problem{Code: objstore.PGAvailability, Err: err}
 		errors.As(err, &p)
-		e := lookup(p.Code)
-		st.Add(mon.HealthCheck{Code: string(p.Code), Severity: e.severity, Summary: e.summary, Detail: []string{terminal.Escape(p.Err.Error())}})
+		add(st, p.Code, terminal.Escape(p.Err.Error()))
 	}
 }
+
+// add raises a check, or adds details to it.
+func add(st *mon.Status, code objstore.HealthCode, detail ...string) {
+	st.Add(mon.HealthCheck{Code: string(code), Severity: healthcode.Severity(code, healthcode.Confirmed), Summary: healthcode.Summary(code), Detail: detail})
+}
+
+// Remedy returns the advice for the code of a check; see healthcode.Remedy.
+func Remedy(code string, singleNode bool) string { return healthcode.Remedy(code, singleNode) }
 
 // Lines returns each detail of each check as "CODE: detail".
 func Lines(st *mon.Status) []string {
@@ -137,7 +145,7 @@ func DamagedInodes(st *mon.Status) (inos []objstore.Ino) {
 // NameDamage adds the paths of damaged files to the check that reports them.
 func NameDamage(ctx context.Context, st *mon.Status, tree objstore.Tree) {
 	if inos := DamagedInodes(st); len(inos) > 0 {
-		st.Add(mon.HealthCheck{Code: mon.CodeDamage, Severity: mon.HealthErr, Detail: Describe(ctx, tree, inos)})
+		add(st, healthcode.OSDScrubErrors, Describe(ctx, tree, inos)...)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
@@ -172,7 +173,7 @@ func CheckSlow(st *status.Status, cm *objstore.Map, reports map[int]status.Repor
 		line := fmt.Sprintf("osd.%d on host %s %s", o.ID, o.Host, cmp.Or(slow[o.ID], "was slow or unreliable until recently"))
 		detail = append(detail, line+upgradeHint(cm, o.OSDInfo))
 	}
-	status.Note(st, "OSD_SLOW", status.HealthWarn, plural.Word(len(detail), "%d OSD is much slower than its peers", "%d OSDs are much slower than their peers"), detail)
+	status.Note(st, healthcode.OSDSlow, plural.Word(len(detail), "%d OSD is much slower than its peers", "%d OSDs are much slower than their peers"), detail)
 }
 
 // upgradeHint explains why a marked OSD still leads, or returns "".

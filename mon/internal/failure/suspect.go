@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
@@ -116,7 +117,7 @@ func checkSuspects(st *status.Status, cm *objstore.Map, reports map[int]status.R
 			named[o.Host] = fmt.Sprintf("host %s: %s; it has been steady since, but not for long enough", o.Host, why)
 		}
 	}
-	status.Note(st, "HOST_SUSPECT", status.HealthWarn, plural.Word(len(named), "%d host is unreliable", "%d hosts are unreliable"), slices.Sorted(maps.Values(named)))
+	status.Note(st, healthcode.HostSuspect, plural.Word(len(named), "%d host is unreliable", "%d hosts are unreliable"), slices.Sorted(maps.Values(named)))
 	return named
 }
 
@@ -136,5 +137,5 @@ func checkLoss(st *status.Status, cm *objstore.Map, reports map[int]status.Repor
 		detail = append(detail, fmt.Sprintf("the link between %s and %s lost %d%% of its packets", ends[0], ends[1], percent))
 	}
 	slices.Sort(detail)
-	status.Note(st, "LINK_LOSSY", status.HealthWarn, plural.Word(len(detail), "%d link loses packets", "%d links lose packets"), detail)
+	status.Note(st, healthcode.LinkLossy, plural.Word(len(detail), "%d link loses packets", "%d links lose packets"), detail)
 }

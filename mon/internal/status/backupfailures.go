@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/terminal"
 )
@@ -81,7 +82,7 @@ func (list BackupFailures) With(result moncmd.JobResult, now time.Time) BackupFa
 // Check adds BACKUP_FAILED.
 func (list BackupFailures) Check(st *Status, now time.Time) {
 	if detail := list.describe(now); len(detail) > 0 {
-		st.Add(HealthCheck{"BACKUP_FAILED", HealthWarn, "the last backup job has failed", detail})
+		Raise(st, healthcode.BackupFailed, "the last backup job has failed", detail)
 	}
 }
 
@@ -91,7 +92,7 @@ func (list BackupFailures) CheckFork(st *Status, refused, now time.Time) {
 	if len(detail) == 0 { // an older release reports no result
 		detail = []string{"the backup job that started at " + refused.Format(time.RFC3339) + " was refused; its log names the location"}
 	}
-	st.Add(HealthCheck{"BACKUP_FORKED", HealthErr, "the store has gone back in time since its last backup", detail})
+	Raise(st, healthcode.BackupForked, "the store has gone back in time since its last backup", detail)
 }
 
 func (list BackupFailures) describe(now time.Time) (detail []string) {

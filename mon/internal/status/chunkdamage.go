@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 )
 
@@ -38,10 +39,10 @@ func (st *Status) checkDamage() {
 			unrepaired = append(unrepaired, fmt.Sprintf("osd.%d has %s not known to be lost: %s", o.ID, plural.Count(n, "unreadable chunk that is", "unreadable chunks that are"), r.whyUnrepaired()))
 		}
 	}
-	Note(st, "VOLUME_INCONSISTENT", HealthErr, "scrub found errors in directories or inodes (findings: %d)", inconsistent)
-	Note(st, "SCRUB_OVERDUE", HealthWarn, "scrubs take longer than their interval (OSDs: %d)", overdue)
-	Note(st, CodeDamage, HealthErr, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)
-	Note(st, CodeUnrepaired, HealthErr, plural.Word(len(unrepaired), "%d OSD has chunks that await repair", "%d OSDs have chunks that await repair"), unrepaired)
+	Note(st, healthcode.VolumeInconsistent, "scrub found errors in directories or inodes (findings: %d)", inconsistent)
+	Note(st, healthcode.ScrubOverdue, "scrubs take longer than their interval (OSDs: %d)", overdue)
+	Note(st, healthcode.OSDScrubErrors, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)
+	Note(st, healthcode.ChunksUnrepaired, plural.Word(len(unrepaired), "%d OSD has chunks that await repair", "%d OSDs have chunks that await repair"), unrepaired)
 }
 
 func (r *Report) whyUnrepaired() string {

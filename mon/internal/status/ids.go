@@ -3,11 +3,12 @@ package status
 import (
 	"fmt"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/objstore"
 )
 
 func (st *Status) noteIDs(detail string) {
-	st.Add(HealthCheck{Code: "IDS_LOW", Severity: HealthWarn, Summary: "over half of a range of IDs is used", Detail: []string{detail}})
+	Raise(st, healthcode.IDsLow, "over half of a range of IDs is used", []string{detail})
 }
 
 func (st *Status) checkIDs() {

@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
@@ -16,5 +17,5 @@ func checkLinks(st *Status, cm *objstore.Map, reports map[int]Report) {
 			}
 		}
 	}
-	Note(st, "LINK_DOWN", HealthWarn, plural.Word(len(broken), "%d connection between running OSDs fails", "%d connections between running OSDs fail"), broken)
+	Note(st, healthcode.LinkDown, plural.Word(len(broken), "%d connection between running OSDs fails", "%d connections between running OSDs fail"), broken)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
@@ -89,7 +90,7 @@ func (st *Status) checkLostGroups(cm *objstore.Map, lastingOutage bool) {
 		}
 	}
 	if len(lost) > 0 {
-		st.Add(HealthCheck{"PG_LOST", HealthErr, plural.Count(len(lost), "placement group has", "placement groups have") + " lost all replicas", detail})
+		Raise(st, healthcode.PGLost, plural.Count(len(lost), "placement group has", "placement groups have")+" lost all replicas", detail)
 	}
 }
 
@@ -101,18 +102,19 @@ func (st *Status) checkClosedAccounts() {
 			closed, unknown = closed+o.Report.Closed, unknown+o.Report.ClosedUnknown
 		}
 	}
-	check := HealthCheck{"ACCOUNTS_LOST", HealthWarn, "lost accounts may await a restore", nil}
+	stage, summary := healthcode.Unconfirmed, "lost accounts may await a restore"
+	var detail []string
 	if closed > 0 {
-		check.Severity, check.Summary = HealthErr, plural.Count(closed, "lost account awaits", "lost accounts await")+" a restore"
-		check.Detail = []string{
+		stage, summary = healthcode.Confirmed, plural.Count(closed, "lost account awaits", "lost accounts await")+" a restore"
+		detail = []string{
 			"'pillarbox pg give-up' has emptied " + plural.Count(closed, "account", "accounts") + ", whose mail is deferred",
 			"list them as root with 'find MOUNTPOINT -maxdepth 2 -perm 1000'; raise the depth if your accounts lie deeper, as with hashed homes",
 		}
 	}
 	if unknown > 0 {
-		check.Detail = append(check.Detail, "the OSDs have yet to check the accounts of "+plural.Count(unknown, "replaced placement group", "replaced placement groups"))
+		detail = append(detail, "the OSDs have yet to check the accounts of "+plural.Count(unknown, "replaced placement group", "replaced placement groups"))
 	}
-	if len(check.Detail) > 0 {
-		st.Add(check)
+	if len(detail) > 0 {
+		RaiseAt(st, healthcode.AccountsLost, stage, summary, detail)
 	}
 }

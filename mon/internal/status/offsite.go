@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/units"
@@ -56,24 +57,24 @@ func CheckBackups(st *Status, b *BackupStatus, now time.Time) {
 		BackupUnknown(st, b.Unknown)
 	case b.MaxAgeSeconds == 0 && now.Sub(b.ExpectedSince).Abs() <= limit: // the first backup is not due yet
 	case b.LastComplete == nil:
-		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "no complete backup is recorded", []string{fmt.Sprintf("no complete backup is recorded; the maximum age is %s", units.Retention(limit))}})
+		Raise(st, healthcode.BackupOld, "no complete backup is recorded", []string{fmt.Sprintf("no complete backup is recorded; the maximum age is %s", units.Retention(limit))})
 	case *b.AgeSeconds > seconds:
 		detail := fmt.Sprintf("the last complete backup began %v ago; the maximum age is %s", time.Duration(*b.AgeSeconds)*time.Second, units.Retention(limit))
-		st.Add(HealthCheck{"BACKUP_OLD", HealthWarn, "the last complete backup is too old", []string{detail}})
+		Raise(st, healthcode.BackupOld, "the last complete backup is too old", []string{detail})
 	}
 	// A round counts from its start, and until the next one has ended.
 	if b.Last != nil && !b.Last.Verified.IsZero() && b.AgeSeconds != nil && b.LastComplete.Began.Sub(b.Last.Verified)+time.Duration(*b.AgeSeconds)*time.Second > 3*moncmd.VerifyPeriod {
-		st.Add(HealthCheck{"BACKUP_UNVERIFIED", HealthWarn, "parts of the backup have not been verified for a long time", []string{"the last full verification began at " + b.Last.Verified.Format(time.RFC3339)}})
+		Raise(st, healthcode.BackupUnverified, "parts of the backup have not been verified for a long time", []string{"the last full verification began at " + b.Last.Verified.Format(time.RFC3339)})
 	}
 	if b.Last != nil && b.Last.Unreadable > 0 {
 		detail := fmt.Sprintf("the backup of %s lacks %s damaged or unreachable in the store", b.Last.Time.Format(time.RFC3339), plural.Count(b.Last.Unreadable, "chunk that was", "chunks that were"))
-		st.Add(HealthCheck{"BACKUP_INCOMPLETE", HealthWarn, "the last backup lacks some mail", []string{detail}})
+		Raise(st, healthcode.BackupIncomplete, "the last backup lacks some mail", []string{detail})
 	}
 }
 
 // BackupUnknown says why the age of the last backup is unknown.
 func BackupUnknown(st *Status, why string) {
-	st.Add(HealthCheck{"BACKUP_UNKNOWN", HealthWarn, "the age of the last backup is unknown", []string{why}})
+	Raise(st, healthcode.BackupUnknown, "the age of the last backup is unknown", []string{why})
 }
 
 // ShippingStatus is the progress of a cluster's log shipping, as the shipper last reported it.
@@ -105,23 +106,23 @@ type SiteStatus struct {
 // CheckSite adds the checks of a site role.
 func CheckSite(st *Status, site objstore.Site, now time.Time) {
 	readOnly := func(detail string) {
-		st.Add(HealthCheck{string(objstore.SiteReadOnly), HealthWarn, "the cluster accepts no mail", []string{detail}})
+		Raise(st, objstore.SiteReadOnly, "the cluster accepts no mail", []string{detail})
 	}
 	switch {
 	case site.Role == objstore.SiteRestoring:
 		readOnly("a restore is not complete; if 'pillarbox restore' has stopped, run it again")
 		return
 	case site.Source == moncmd.SourceReplaced:
-		st.Add(HealthCheck{"SITE_SUPERSEDED", HealthErr, "a restored store has taken over the external pool, and this cluster accepts no mail",
-			[]string{"this cluster may have mail that the restored store lacks; stop it, and give its disks to 'pillarbox rescue' there"}})
+		Raise(st, healthcode.SiteSuperseded, "a restored store has taken over the external pool, and this cluster accepts no mail",
+			[]string{"this cluster may have mail that the restored store lacks; stop it, and give its disks to 'pillarbox rescue' there"})
 		return
 	case site.Role == objstore.SiteSuperseded && site.Handover == objstore.HandoverForked:
-		st.Add(HealthCheck{"STANDBY_AHEAD", HealthErr, "the primary has lost changes that this site has, so replication has stopped",
-			[]string{"run 'pillarbox rejoin' to deliver this site's mail to the primary, or 'pillarbox promote --force' to continue here"}})
+		Raise(st, healthcode.StandbyAhead, "the primary has lost changes that this site has, so replication has stopped",
+			[]string{"run 'pillarbox rejoin' to deliver this site's mail to the primary, or 'pillarbox promote --force' to continue here"})
 		return
 	case site.Role == objstore.SiteSuperseded:
-		st.Add(HealthCheck{"SITE_SUPERSEDED", HealthErr, "the other site was promoted, and this one accepts no mail",
-			[]string{"this cluster may have mail that the new primary lacks; run 'pillarbox rejoin'"}})
+		Raise(st, healthcode.SiteSuperseded, "the other site was promoted, and this one accepts no mail",
+			[]string{"this cluster may have mail that the new primary lacks; run 'pillarbox rejoin'"})
 		return
 	case site.Role == objstore.SitePromoting:
 		readOnly("a promotion is not complete; if 'pillarbox promote' has stopped, run it again")
@@ -146,10 +147,10 @@ func CheckSite(st *Status, site objstore.Site, now time.Time) {
 		behind = append(behind, s.Problem)
 	}
 	if len(behind) > 0 {
-		st.Add(HealthCheck{"STANDBY_BEHIND", HealthWarn, "replication between the sites is behind", behind})
+		Raise(st, healthcode.StandbyBehind, "replication between the sites is behind", behind)
 	}
 	if len(s.Missing) > 0 {
-		st.Add(HealthCheck{"STANDBY_INCOMPLETE", HealthErr, plural.Count(len(s.Missing), "chunk", "chunks") + " could not be replicated",
-			[]string{fmt.Sprintf("the primary could not read them; the first is %v", s.Missing[0])}})
+		Raise(st, healthcode.StandbyIncomplete, plural.Count(len(s.Missing), "chunk", "chunks")+" could not be replicated",
+			[]string{fmt.Sprintf("the primary could not read them; the first is %v", s.Missing[0])})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/objstore"
 )
 
@@ -22,6 +23,6 @@ func checkPlacement(st *Status, cm *objstore.Map) {
 			stalled = append(stalled, fmt.Sprintf("osd.%d: %s", o.ID, o.Report.TierStalled))
 		}
 	}
-	Note(st, "OSD_UNUSED", HealthWarn, "no pool can use some OSDs (OSDs: %d)", unused)
-	Note(st, "TIER_STALLED", HealthWarn, "tiering has stalled for over a day (OSDs: %d)", stalled)
+	Note(st, healthcode.OSDUnused, "no pool can use some OSDs (OSDs: %d)", unused)
+	Note(st, healthcode.TierStalled, "tiering has stalled for over a day (OSDs: %d)", stalled)
 }

@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 )
 
@@ -18,5 +19,5 @@ func (st *Status) checkQuarantine() {
 			replaced = append(replaced, fmt.Sprintf("osd.%d on host %s had a damaged database; check its disk, then remove %s", o.ID, o.Host, dir))
 		}
 	}
-	Note(st, "OSD_DATABASE_REPLACED", HealthWarn, plural.Word(len(replaced), "%d damaged database was replaced", "%d damaged databases were replaced"), replaced)
+	Note(st, healthcode.OSDDatabaseReplaced, plural.Word(len(replaced), "%d damaged database was replaced", "%d damaged databases were replaced"), replaced)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
@@ -46,6 +47,10 @@ type HealthCheck struct {
 	Severity string   `json:"severity"` // HEALTH_WARN or HEALTH_ERR
 	Summary  string   `json:"summary"`
 	Detail   []string `json:"detail,omitempty"`
+
+	// Planned marks a warning that a reserved stop, such as a reboot, fully explains. The mark
+	// ends with the time limit of the reservation.
+	Planned bool `json:"planned,omitempty"`
 }
 
 // OSDStatus is an OSD as the map has it, with its last report.
@@ -60,8 +65,8 @@ const CodeDamage = "OSD_SCRUB_ERRORS"
 // The severities of health.
 const (
 	HealthOK   = "HEALTH_OK"
-	HealthWarn = "HEALTH_WARN"
-	HealthErr  = "HEALTH_ERR"
+	HealthWarn = healthcode.Warn
+	HealthErr  = healthcode.Err
 )
 
 // SingleNodeStatus is the status of a single-node store whose OSD gave report r.
@@ -152,30 +157,30 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 			moving = append(moving, name+" is scanning for misplaced chunks")
 		}
 	}
-	availability := HealthWarn
+	availability := healthcode.Unconfirmed
 	if n := cm.Meta().PGs - led; n > 0 && len(st.OSDs) > 0 {
 		unknown = append(unknown, fmt.Sprintf("%s %s %s", plural.Of(n, cm.Meta().PGs, "placement group", "placement groups"), plural.Word(n, "has", "have"), lacks))
 		if outage >= leaderlessLimit {
-			availability = HealthErr
+			availability = healthcode.Confirmed
 			unknown = append(unknown, st.whyLeaderless(cm, n)...)
 		}
 	}
-	Note(st, "OSD_FAILED", HealthErr, plural.Word(len(failed), "%d OSD has failed and refuses requests", "%d OSDs have failed and refuse requests"), failed)
-	Note(st, "OSD_DOWN", HealthWarn, plural.Word(len(down), "%d OSD down", "%d OSDs down"), down)
-	Note(st, "OSD_NEARFULL", HealthWarn, plural.Word(len(near), "%d OSD near full", "%d OSDs near full"), near)
-	Note(st, "OSD_BACKFILLFULL", HealthWarn, plural.Word(len(tooFull), "%d OSD too full for recovery", "%d OSDs too full for recovery"), tooFull)
-	Note(st, "OSD_FULL", HealthErr, plural.Word(len(full), "%d OSD full", "%d OSDs full"), full)
+	Note(st, healthcode.OSDFailed, plural.Word(len(failed), "%d OSD has failed and refuses requests", "%d OSDs have failed and refuse requests"), failed)
+	Note(st, healthcode.OSDDown, plural.Word(len(down), "%d OSD down", "%d OSDs down"), down)
+	Note(st, healthcode.OSDNearFull, plural.Word(len(near), "%d OSD near full", "%d OSDs near full"), near)
+	Note(st, healthcode.OSDBackfillFull, plural.Word(len(tooFull), "%d OSD too full for recovery", "%d OSDs too full for recovery"), tooFull)
+	Note(st, healthcode.OSDFull, plural.Word(len(full), "%d OSD full", "%d OSDs full"), full)
 	st.noteBypassed(cm)
 	filled := fullPools(cm)
-	Note(st, "POOL_FULL", HealthErr, plural.Word(len(filled), "%d pool with full placement groups", "%d pools with full placement groups"), filled)
+	Note(st, objstore.PoolFull, plural.Word(len(filled), "%d pool with full placement groups", "%d pools with full placement groups"), filled)
 	st.checkQuarantine()
 	st.checkDamage()
 	st.checkTrash()
 	st.checkIDs()
 	st.checkClosedAccounts()
-	st.checkLostGroups(cm, availability == HealthErr)
-	Note(st, "PG_INCONSISTENT", HealthErr, plural.Word(len(differ), "%d placement group with replicas that differ", "%d placement groups with replicas that differ"), differ)
-	Note(st, "PG_AVAILABILITY", availability, plural.Word(len(unknown), "volume availability is reduced or unknown (%d reason)", "volume availability is reduced or unknown (%d reasons)"), unknown)
+	st.checkLostGroups(cm, availability == healthcode.Confirmed)
+	Note(st, healthcode.PGInconsistent, plural.Word(len(differ), "%d placement group with replicas that differ", "%d placement groups with replicas that differ"), differ)
+	NoteAt(st, objstore.PGAvailability, availability, plural.Word(len(unknown), "volume availability is reduced or unknown (%d reason)", "volume availability is reduced or unknown (%d reasons)"), unknown)
 	for i := range cm.Pools {
 		if p := &cm.Pools[i]; p.Kind == objstore.DataPool && len(down) > 0 {
 			if groups, lacking := st.lacking(cm, p); groups > 0 {
@@ -183,12 +188,12 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 			}
 		}
 	}
-	Note(st, "PG_DEGRADED", HealthWarn, plural.Word(len(degraded), "degraded placement groups (%d reason)", "degraded placement groups (%d reasons)"), degraded)
-	Note(st, "PG_MISPLACED", HealthWarn, plural.Word(len(misplaced), "placement groups are moving with full redundancy (%d reason)", "placement groups are moving with full redundancy (%d reasons)"), misplaced)
-	Note(st, "CHUNKS_MISPLACED", HealthWarn, plural.Word(len(moving), "%d OSD has chunks to move", "%d OSDs have chunks to move"), moving)
-	Note(st, "POOL_BEHIND", HealthWarn, plural.Word(len(unasked), "log shipping is stalled for volumes on %d OSD", "log shipping is stalled for volumes on %d OSDs"), unasked)
+	Note(st, healthcode.PGDegraded, plural.Word(len(degraded), "degraded placement groups (%d reason)", "degraded placement groups (%d reasons)"), degraded)
+	Note(st, healthcode.PGMisplaced, plural.Word(len(misplaced), "placement groups are moving with full redundancy (%d reason)", "placement groups are moving with full redundancy (%d reasons)"), misplaced)
+	Note(st, healthcode.ChunksMisplaced, plural.Word(len(moving), "%d OSD has chunks to move", "%d OSDs have chunks to move"), moving)
+	Note(st, objstore.PoolBehind, plural.Word(len(unasked), "log shipping is stalled for volumes on %d OSD", "log shipping is stalled for volumes on %d OSDs"), unasked)
 	odd := slices.DeleteFunc(slices.Clone(st.Flags), func(f string) bool { return f == objstore.FlagShipped || f == objstore.FlagManualFailover }) // which is as it should be
-	Note(st, "OSDMAP_FLAGS", HealthWarn, plural.Word(len(odd), "%d flag set", "%d flags set"), odd)
+	Note(st, healthcode.OSDMapFlags, plural.Word(len(odd), "%d flag set", "%d flags set"), odd)
 	var few []string
 	for i := range cm.Pools {
 		p := &cm.Pools[i]
@@ -211,10 +216,10 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 			few = append(few, fmt.Sprintf("pool %s of size %d: %s %s too few failure domains (%s)", p.Name, p.Size, plural.Of(short, p.PGs, "placement group", "placement groups"), plural.Word(short, "has", "have"), p.DomainName()))
 		}
 	}
-	Note(st, "POOL_TOO_FEW_OSDS", HealthWarn, plural.Word(len(few), "%d pool has too few OSDs", "%d pools have too few OSDs"), few)
+	Note(st, healthcode.PoolTooFewOSDs, plural.Word(len(few), "%d pool has too few OSDs", "%d pools have too few OSDs"), few)
 	checkPlacement(st, cm)
 	fragile := fragilePools(cm)
-	Note(st, "POOL_NO_REDUNDANCY", HealthWarn, plural.Word(len(fragile), "%d pool cannot survive the failure of an OSD", "%d pools cannot survive the failure of an OSD"), fragile)
+	Note(st, healthcode.PoolNoRedundancy, plural.Word(len(fragile), "%d pool cannot survive the failure of an OSD", "%d pools cannot survive the failure of an OSD"), fragile)
 }
 
 // incompleteGroups describes the metadata groups that lack replicas, and those that
@@ -278,10 +283,26 @@ func (st *Status) lacking(cm *objstore.Map, p *objstore.Pool) (groups, places in
 }
 
 // Note raises a check unless it has no detail. Its summary is a format for their number.
-func Note(st *Status, code, severity, summary string, detail []string) {
+func Note(st *Status, code objstore.HealthCode, summary string, detail []string) {
+	NoteAt(st, code, healthcode.Confirmed, summary, detail)
+}
+
+// NoteAt is Note for a code whose severity depends on the stage.
+func NoteAt(st *Status, code objstore.HealthCode, stage healthcode.Stage, summary string, detail []string) {
 	if len(detail) > 0 {
-		st.Add(HealthCheck{code, severity, fmt.Sprintf(summary, len(detail)), detail})
+		RaiseAt(st, code, stage, fmt.Sprintf(summary, len(detail)), detail)
 	}
+}
+
+// Raise adds a check with the severity of its code.
+func Raise(st *Status, code objstore.HealthCode, summary string, detail []string) {
+	RaiseAt(st, code, healthcode.Confirmed, summary, detail)
+}
+
+// RaiseAt is Raise for a code whose severity depends on the stage.
+func RaiseAt(st *Status, code objstore.HealthCode, stage healthcode.Stage, summary string, detail []string) {
+	check := HealthCheck{Code: string(code), Severity: healthcode.Severity(code, stage), Summary: summary, Detail: detail}
+	st.Add(check)
 }
 
 // Add raises a health check. The details of checks with the same code are merged.
@@ -295,6 +316,7 @@ func (st *Status) Add(c HealthCheck) {
 		return
 	}
 	st.Checks[i].Detail = append(st.Checks[i].Detail, c.Detail...)
+	st.Checks[i].Planned = st.Checks[i].Planned && c.Planned
 	if c.Severity == HealthErr {
 		st.Checks[i].Severity = HealthErr
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
@@ -60,7 +61,7 @@ func (st *Status) checkErasure() {
 			detail = append(detail, fmt.Sprintf("osd.%d: %s", o.ID, o.Report.Trash.ErasureFailure))
 		}
 	}
-	Note(st, "TRASH_NOT_ERASED", HealthWarn, "the text of purged mail could not be erased (OSDs: %d)", detail)
+	Note(st, healthcode.TrashNotErased, "the text of purged mail could not be erased (OSDs: %d)", detail)
 }
 
 func (st *Status) checkExpiry() {
@@ -71,7 +72,7 @@ func (st *Status) checkExpiry() {
 				o.ID, plural.Count(o.Report.Trash.DelaySeconds/3600, "hour", "hours")))
 		}
 	}
-	Note(st, "TRASH_EXPIRY_DELAYED", HealthWarn, "trash expires late, because the clock cannot confirm its age (OSDs: %d)", detail)
+	Note(st, healthcode.TrashExpiryDelayed, "trash expires late, because the clock cannot confirm its age (OSDs: %d)", detail)
 }
 
 func (st *Status) checkEviction() {
@@ -84,7 +85,7 @@ func (st *Status) checkEviction() {
 		detail = append(detail, fmt.Sprintf("at %s, osd.%d removed mail that was deleted up to %s; add space or shorten the retention",
 			t.Evicted.UTC().Format(time.RFC3339), o.ID, t.EvictedThrough.UTC().Format(time.RFC3339)))
 	}
-	Note(st, "TRASH_EVICTED", HealthWarn, "trash was removed before the end of its retention for lack of space (OSDs: %d)", detail)
+	Note(st, healthcode.TrashEvicted, "trash was removed before the end of its retention for lack of space (OSDs: %d)", detail)
 }
 
 // checkHolds also names OSDs that are filling up, because any of them may store held mail.
@@ -102,5 +103,5 @@ func (st *Status) checkHolds() {
 				o.ID, humanize.IBytes(r.Free), humanize.IBytes(held)))
 		}
 	}
-	Note(st, "HOLD_SPACE_LOW", HealthWarn, "space is low, and deleted mail under a hold cannot be evicted (OSDs: %d)", detail)
+	Note(st, healthcode.HoldSpaceLow, "space is low, and deleted mail under a hold cannot be evicted (OSDs: %d)", detail)
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
@@ -19,7 +20,7 @@ func CheckTwoServers(st *Status, cm *objstore.Map, reports map[int]Report) {
 	if slices.ContainsFunc(st.Checks, func(c HealthCheck) bool { return c.Code == CodeUnfound }) {
 		single = nil // the running server may not have even one copy
 	}
-	Note(st, "SINGLE_COPY", HealthWarn, plural.Word(len(single), "mail has a single copy (%d reason)", "mail has a single copy (%d reasons)"), single)
+	Note(st, healthcode.SingleCopy, plural.Word(len(single), "mail has a single copy (%d reason)", "mail has a single copy (%d reasons)"), single)
 
 	var held []string
 	for _, o := range cm.OSDs {
@@ -27,10 +28,10 @@ func CheckTwoServers(st *Status, cm *objstore.Map, reports map[int]Report) {
 			held = append(held, fmt.Sprintf("osd.%d on %s is held down: %s", o.ID, o.Host, why))
 		}
 	}
-	Note(st, "OSD_HELD_DOWN", HealthWarn, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
-	Note(st, "FENCED_AHEAD", HealthErr, "the fenced server has mail that the remaining one has lost (OSDs: %d)", FencedAhead(cm, reports))
+	Note(st, healthcode.OSDHeldDown, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
+	Note(st, healthcode.FencedAhead, "the fenced server has mail that the remaining one has lost (OSDs: %d)", FencedAhead(cm, reports))
 	gaps := append(failoverGaps(cm), witnessGaps(st, cm, reports)...)
-	Note(st, "FAILOVER_NOT_READY", HealthWarn, plural.Word(len(gaps), "the cluster cannot survive the loss of a server (%d reason)", "the cluster cannot survive the loss of a server (%d reasons)"), gaps)
+	Note(st, healthcode.FailoverNotReady, plural.Word(len(gaps), "the cluster cannot survive the loss of a server (%d reason)", "the cluster cannot survive the loss of a server (%d reasons)"), gaps)
 }
 
 var holdReasons = map[objstore.HoldReason]string{

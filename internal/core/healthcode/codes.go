@@ -1,59 +1,41 @@
-package health
+package healthcode
 
-import (
-	"pillarbox/mon"
-	"pillarbox/objstore"
-)
-
-// entry describes a health code. Advice is Markdown, with links relative to docs/reference.
-type entry struct {
-	code       objstore.HealthCode
-	severity   string // the highest that the code can have
-	summary    string // for Raise; the monitors write their own, with counts
-	advice     string
-	singleNode string // replaces advice on a single-node store, if set
-}
-
-// section is a group of related codes in the manual.
-type section struct {
-	title, intro string
-	entries      []entry
-}
+import "pillarbox/objstore"
 
 // codes lists every health code. `make docs` generates docs/reference/health.md from it.
 var codes = []section{
 	{
 		title: "Monitors",
 		entries: []entry{{
-			code: "MON_DOWN", severity: mon.HealthWarn,
+			code: MonDown, severity: Warn,
 			advice: "A monitor is unreachable. Check its log and both ports, then restart or " +
 				"[replace](../guides/recovery.md#monitors) it. If the server's IP address has changed, run " +
 				"[`host renumber`](../guides/maintenance.md#change-addresses).",
 		}, {
-			code: "MON_DAMAGED", severity: mon.HealthErr,
+			code: MonDamaged, severity: Err,
 			advice: "A monitor's files are damaged, and it may not start again. Check the disk. Join a new monitor, then remove this " +
 				"one.",
 			singleNode: "Check the disk. Run a backup before the next restart or reload, and " +
 				"[restore](../guides/restore.md#restore-a-backup) it.",
 		}, {
-			code: "MON_FORGOT", severity: mon.HealthErr,
+			code: MonForgot, severity: Err,
 			advice: "The OSDs have a newer map than a restored monitor. Restart it once with " +
 				"[`--restored`](../guides/recovery.md#monitors).",
 		}, {
-			code: objstore.CertEnding, severity: mon.HealthWarn,
+			code: objstore.CertEnding, severity: Warn,
 			summary: "the mount's certificate is expiring and cannot be renewed",
 			advice: "A certificate expires within a year, and renewal failed. Check that the process can reach the monitors and " +
 				"write to its directory. Gateways and shippers only log this.",
 		}, {
-			code: IDsLow, severity: mon.HealthWarn,
+			code: IDsLow, severity: Warn,
 			summary: "over half of a range of IDs is used",
 			advice:  "IDs are never reused. Follow the detail, and [migrate](../guides/import.md) to a new store before they end.",
 		}, {
-			code: "CLOCK_SKEW", severity: mon.HealthWarn,
+			code: ClockSkew, severity: Warn,
 			advice: "A host's clock is more than 2 seconds off. Check NTP. A very wrong clock prevents connections: the log says " +
 				"`certificate has expired or is not yet valid`.",
 		}, {
-			code: "OSDMAP_FLAGS", severity: mon.HealthWarn,
+			code: OSDMapFlags, severity: Warn,
 			advice: "A [maintenance flag](../guides/maintenance.md#change-the-map) is set. Run `pillarbox unset FLAG` when you are " +
 				"done.",
 		}},
@@ -61,66 +43,66 @@ var codes = []section{
 	{
 		title: "OSDs",
 		entries: []entry{{
-			code: "OSD_DOWN", severity: mon.HealthWarn,
+			code: OSDDown, severity: Warn,
 			advice: "Check the OSD's process, network and disk. Restart or [replace](../guides/recovery.md#replace-an-osd) it.",
 		}, {
-			code: "OSD_FAILED", severity: mon.HealthErr,
+			code: OSDFailed, severity: Err,
 			advice: "An OSD refuses requests after a disk error or [database damage](../guides/recovery.md#a-damaged-database). " +
 				"Check `dmesg` and `smartctl`, then restart or [replace](../guides/recovery.md#replace-an-osd) it.",
 			singleNode: "Check `dmesg` and `smartctl`, then restart the store. If the database is damaged, restore a backup or run " +
 				"`pillarbox fsck --repair`.",
 		}, {
-			code: "OSD_DATABASE_REPLACED", severity: mon.HealthWarn,
+			code: OSDDatabaseReplaced, severity: Warn,
 			advice: "An OSD has replaced a [damaged database](../guides/recovery.md#a-damaged-database). Check its disk. On a single " +
 				"node, restore what the report lists. Then remove the named directory.",
 		}, {
-			code: "OSD_SLOW", severity: mon.HealthWarn,
+			code: OSDSlow, severity: Warn,
 			advice: "An OSD is much slower than its peers, which delays large messages by up to 2 seconds. Check `iostat -x`, " +
 				"swapping and the network. If it stays slow, [replace](../guides/recovery.md#replace-an-osd) it.",
 		}, {
-			code: "HOST_SUSPECT", severity: mon.HealthWarn,
+			code: HostSuspect, severity: Warn,
 			advice: "A host has stopped responding repeatedly, or its links lose packets. Other hosts lead its placement groups " +
 				"until it has been [steady](../design/failover.md#suspect-hosts). Check its cable and switch port with " +
 				"`ip -s link`, and look for swapping or pauses of its virtual machine.",
 		}, {
-			code: "LINK_LOSSY", severity: mon.HealthWarn,
+			code: LinkLossy, severity: Warn,
 			advice: "The link between two hosts has lost packets within the last minute, which delays mail. Run `ip -s link` on " +
 				"both, and check the cables and switches between them.",
 		}, {
-			code: "OSD_NEARFULL", severity: mon.HealthWarn,
+			code: OSDNearFull, severity: Warn,
 			advice:     "I/O is unaffected. [Add capacity or rebalance](../guides/troubleshooting.md#the-disk-is-full).",
 			singleNode: "Enlarge the file system, purge the trash or delete mail.",
 		}, {
-			code: "OSD_BACKFILLFULL", severity: mon.HealthWarn,
+			code: OSDBackfillFull, severity: Warn,
 			advice: "Recovery skips the OSD. " +
 				"[Add OSDs, purge the trash or delete mail](../guides/troubleshooting.md#the-disk-is-full).",
 		}, {
-			code: "OSD_FULL", severity: mon.HealthErr,
+			code: OSDFull, severity: Err,
 			advice: "The OSD refuses new data. " +
 				"[Add OSDs, purge the trash or delete mail](../guides/troubleshooting.md#the-disk-is-full).",
 			singleNode: "Enlarge the file system, purge the trash or delete mail.",
 		}, {
-			code: "HOLD_SPACE_LOW", severity: mon.HealthWarn,
+			code: HoldSpaceLow, severity: Warn,
 			advice: "[Held mail](../guides/restore.md#legal-hold), which is never evicted, is filling an OSD. Add space.",
 		}, {
-			code: "TRASH_EVICTED", severity: mon.HealthWarn,
+			code: TrashEvicted, severity: Warn,
 			advice: "In the last hour, mail left the trash early. `pillarbox health detail` names the accounts that lost it first, " +
 				"and `pillarbox usage` shows the trash of each account. If one stands out, look for a mail loop, and shorten its " +
 				"retention with `pillarbox trash set`. Otherwise [free space](../guides/troubleshooting.md#the-disk-is-full).",
 		}, {
-			code: "TRASH_EXPIRY_DELAYED", severity: mon.HealthWarn,
+			code: TrashExpiryDelayed, severity: Warn,
 			advice: "An OSD cannot confirm the age of deleted mail. Check the clocks. Then wait for one retention, or run " +
 				"`pillarbox trash purge --until AGE`. Mail that is dated in the future needs a purge without `--until`.",
 		}, {
-			code: "TRASH_NOT_ERASED", severity: mon.HealthWarn,
+			code: TrashNotErased, severity: Warn,
 			advice: "An OSD could not [erase purged mail](../guides/encryption.md#erase-a-persons-mail). Remove the cause that the " +
 				"detail names. The OSD retries every six hours, and after a restart.",
 		}, {
-			code: "SCRUB_OVERDUE", severity: mon.HealthWarn,
+			code: ScrubOverdue, severity: Warn,
 			advice: "A scrub began over a week ago. Unset `noscrub`, or give it more of the disk with " +
 				"`pillarbox osd set-background-ratio 0.5`.",
 		}, {
-			code: "OSD_SCRUB_ERRORS", severity: mon.HealthErr,
+			code: OSDScrubErrors, severity: Err,
 			advice: "Mail is lost: no OSD has a good copy. The detail lists up to 100 files per OSD. Dovecot's Maildir indexes and " +
 				"caches, whose names begin with `dovecot.index`, hold no mail, so you can delete them.\n\n" +
 				"1. Check disks, cables and controllers, and run `pillarbox scrub`.\n" +
@@ -129,17 +111,17 @@ var codes = []section{
 				"3. Check the restored copy, because a purge cannot be undone. Only then delete the damaged file and " +
 				"[purge it](../guides/operations.md#set-the-trash-retention); under a hold, after `pillarbox hold release-lost`.",
 		}, {
-			code: "CHUNKS_UNFOUND", severity: mon.HealthErr,
+			code: ChunksUnfound, severity: Err,
 			advice: "The listed OSDs are down or removed, and may have the only copy of some large messages. Start them. If their " +
 				"disks are lost, run `pillarbox scrub`: it clears this code or reports the missing chunks.",
 		}, {
-			code: "VOLUME_INCONSISTENT", severity: mon.HealthErr,
+			code: VolumeInconsistent, severity: Err,
 			advice: "Scrub found errors in an account's directories or inodes. On a single node, run " +
 				"[`fsck --repair`](../guides/recovery.md#fsck). In a cluster, find the account with " +
 				"`find /mail -maxdepth 2 -inum NUMBER`, and replace it with an [imported](../guides/import.md) or restored copy. " +
 				"If only its name is left, create the account again and restore its mail. Then run `pillarbox scrub`.",
 		}, {
-			code: "CHUNKS_UNREPAIRED", severity: mon.HealthErr,
+			code: ChunksUnrepaired, severity: Err,
 			advice: "An OSD cannot read some chunks, but a good copy may exist. **Do not delete mail or erase the disk.** The detail " +
 				"names the cause. Start down OSDs, upgrade old ones, free space, or " +
 				"[replace](../guides/recovery.md#replace-an-osd) a cluster's failing disk. Then run `pillarbox scrub`. A chunk " +
@@ -149,7 +131,7 @@ var codes = []section{
 	{
 		title: "Placement groups and pools",
 		entries: []entry{{
-			code: objstore.PGAvailability, severity: mon.HealthErr,
+			code: objstore.PGAvailability, severity: Err, unconfirmed: Warn,
 			summary: "this host cannot reach all of the store",
 			advice: "Some groups have no leader, so **their accounts are unavailable**. `usage`, `quota ls`, `trash ls` and " +
 				"`trash restore` skip these accounts and exit with 1. Start the down OSDs, or follow the detail. If most " +
@@ -157,55 +139,55 @@ var codes = []section{
 				"code is a warning if it lasts only seconds.",
 			singleNode: "Read the store's log, check its disk, and restart the store.",
 		}, {
-			code: "PG_LOST", severity: mon.HealthErr,
+			code: PGLost, severity: Err,
 			advice: "No OSD of the cluster has a replica of some metadata groups, so **their accounts are unavailable** and their " +
 				"mail is deferred. Keep any removed disks. List the accounts with `pillarbox pg give-up --dry-run`, then " +
 				"[give the groups up](../guides/recovery.md#a-group-has-lost-all-replicas) and restore the accounts.",
 		}, {
-			code: "ACCOUNTS_LOST", severity: mon.HealthErr,
+			code: AccountsLost, severity: Err, unconfirmed: Warn,
 			advice: "`pg give-up` has emptied some accounts. Their users cannot read mail, and deliveries are deferred. List them " +
 				"with `find /mail -maxdepth 2 -perm 1000`, and " +
 				"[restore or remove each](../guides/recovery.md#a-group-has-lost-all-replicas) before the mail queue expires. " +
 				"The code is a brief warning while a new leader checks its accounts.",
 		}, {
-			code: "PG_DEGRADED", severity: mon.HealthWarn,
+			code: PGDegraded, severity: Warn,
 			advice: "Replicas are missing or catching up. Avoid restarts, and follow `pillarbox status -w`. If it stalls, look for " +
 				"`noout`, `norecover`, and down or full OSDs.",
 		}, {
-			code: "PG_MISPLACED", severity: mon.HealthWarn,
+			code: PGMisplaced, severity: Warn,
 			advice: "Groups are moving, with full redundancy. If this persists, look for down or full OSDs.",
 		}, {
-			code: "PG_INCONSISTENT", severity: mon.HealthErr,
+			code: PGInconsistent, severity: Err,
 			advice: "Metadata replicas differ, and scrub could not repair them. Unset `norecover` or free space, then run " +
 				"`pillarbox scrub`. With two replicas, check the mail first. Raising `meta` to size 3 makes the leader's version " +
 				"win, even if it is the damaged one.",
 		}, {
-			code: "CHUNKS_MISPLACED", severity: mon.HealthWarn,
+			code: ChunksMisplaced, severity: Warn,
 			advice: "OSDs are scanning or moving chunks. If this stalls, look for `norecover`, and down or full OSDs.",
 		}, {
-			code: objstore.PoolFull, severity: mon.HealthErr,
+			code: objstore.PoolFull, severity: Err,
 			summary: "the store rejects new data",
 			advice: "Some groups refuse writes. " +
 				"[Add OSDs, purge the trash or delete mail](../guides/troubleshooting.md#the-disk-is-full).",
 			singleNode: "Enlarge the file system, purge the trash or delete mail.",
 		}, {
-			code: "POOL_TOO_FEW_OSDS", severity: mon.HealthWarn,
+			code: PoolTooFewOSDs, severity: Warn,
 			advice: "A pool has more replicas or shards than there are failure domains with its device class. Add hosts, correct the " +
 				"locations in `osd tree`, or see [Two servers](../guides/two-servers.md). After " +
 				"`pillarbox pool set POOL failure_domain osd`, one host can hold every copy.",
 		}, {
-			code: "POOL_TOO_FEW_PGS", severity: mon.HealthWarn,
+			code: PoolTooFewPGs, severity: Warn,
 			advice: "A pool cannot fill its OSDs evenly. Run `pillarbox pool set POOL pg_autoscale_mode on`.",
 		}, {
-			code: "POOL_NO_REDUNDANCY", severity: mon.HealthWarn,
+			code: PoolNoRedundancy, severity: Warn,
 			advice: "A pool cannot survive the failure of one OSD. On one server with two disks, " +
 				"[add a third disk](../guides/cluster.md#add-a-disk), or a second server and a witness. Otherwise run " +
 				"`pillarbox pool set POOL size 3`.",
 		}, {
-			code: "OSD_UNUSED", severity: mon.HealthWarn,
+			code: OSDUnused, severity: Warn,
 			advice: "Every pool requires another device class. Run `pillarbox osd crush set-device-class CLASS ID`.",
 		}, {
-			code: "TIER_STALLED", severity: mon.HealthWarn,
+			code: TierStalled, severity: Warn,
 			advice: "Tiering needs a writable, unrestricted mount or gateway with the key and pool files. Start one; the warning " +
 				"ends within 30 minutes.",
 		}},
@@ -213,22 +195,22 @@ var codes = []section{
 	{
 		title: "Two servers",
 		entries: []entry{{
-			code: "SINGLE_COPY", severity: mon.HealthWarn,
+			code: SingleCopy, severity: Warn,
 			advice: "Some mail has its only copy on the listed server. Do not stop that server, and bring the other back.",
 		}, {
-			code: "LINK_DOWN", severity: mon.HealthWarn,
+			code: LinkDown, severity: Warn,
 			advice: "A running OSD cannot reach another at the address and port shown. Check the network and firewalls. " +
 				"`pillarbox host ls` lists the ports that each server needs.",
 		}, {
-			code: "OSD_HELD_DOWN", severity: mon.HealthWarn,
+			code: OSDHeldDown, severity: Warn,
 			advice: "The monitors keep a running OSD down, so that the other server can work alone. Repair the link, restart the " +
 				"failed OSD, or run `pillarbox failback`.",
 		}, {
-			code: "FAILOVER_NOT_READY", severity: mon.HealthWarn,
+			code: FailoverNotReady, severity: Warn,
 			advice: "The cluster would not survive the loss of a server. Start or add the missing monitor or witness, or move the " +
 				"mail from the listed pool to a replicated one. After a manual failover, run `pillarbox failback`.",
 		}, {
-			code: "FENCED_AHEAD", severity: mon.HealthErr,
+			code: FencedAhead, severity: Err,
 			advice: "The remaining server was out of date at a manual failover, so only the fenced server has some mail, and " +
 				"`failback` refuses. Stop the fenced server's daemons, run " +
 				"[`pillarbox rescue`](../guides/recovery.md#rescue-mail-from-another-copy), and replace it as a " +
@@ -238,24 +220,24 @@ var codes = []section{
 	{
 		title: "Two sites",
 		entries: []entry{{
-			code: "STANDBY_BEHIND", severity: mon.HealthWarn,
+			code: StandbyBehind, severity: Warn,
 			advice: "The lag is unknown or above a minute. Check the link and the replicator's log. On a primary that was down, " +
 				"first check whether the standby was promoted.",
 		}, {
-			code: "STANDBY_INCOMPLETE", severity: mon.HealthErr,
+			code: StandbyIncomplete, severity: Err,
 			advice: "The primary could not read some chunks, so the standby lacks them. Run `pillarbox scrub` on the primary, and " +
 				"restore or delete the damaged files. Beyond 1,000 such chunks, replication stops.",
 		}, {
-			code: objstore.SiteReadOnly, severity: mon.HealthWarn,
+			code: objstore.SiteReadOnly, severity: Warn,
 			summary: "the cluster accepts no mail",
 			advice:  "Mail is deferred on a standby, and until a switch or restore is complete. The detail names the command to run.",
 		}, {
-			code: "STANDBY_AHEAD", severity: mon.HealthErr,
+			code: StandbyAhead, severity: Err,
 			advice: "The primary has lost changes that this standby has, so replication has stopped. " +
 				"[Choose](../guides/standby.md#when-the-primary-loses-changes) between `pillarbox rejoin`, which delivers this " +
 				"site's mail to the primary, and `pillarbox promote --force`.",
 		}, {
-			code: "SITE_SUPERSEDED", severity: mon.HealthErr,
+			code: SiteSuperseded, severity: Err,
 			advice: "Another cluster has replaced this one, and may lack some of its mail. If the standby was promoted, run " +
 				"[`pillarbox rejoin`](../guides/standby.md#when-the-old-primary-returns). After a restore from the bucket, " +
 				"follow [The old server returns](../guides/bucket.md#the-old-server-returns).",
@@ -264,25 +246,25 @@ var codes = []section{
 	{
 		title: "Mounts",
 		entries: []entry{{
-			code: ClusterUnknown, severity: mon.HealthWarn,
+			code: ClusterUnknown, severity: Warn,
 			summary: "only this mount was checked; add --conf DIR with an admin's credentials to check the cluster",
 			advice:  "The command could check only the mount. Add `--conf DIR` with an admin's credentials.",
 		}, {
-			code: objstore.ServiceDown, severity: mon.HealthWarn,
+			code: objstore.ServiceDown, severity: Warn,
 			summary: "the mount runs without its S3 gateway, metrics or profiles",
 			advice: "The mount could not start its S3 gateway, metrics or profiles, and keeps trying. Free the port, or set " +
 				"`--s3 off`.",
 		}, {
-			code: objstore.ImageFailed, severity: mon.HealthErr,
+			code: objstore.ImageFailed, severity: Err,
 			summary: "block devices of images fail every request",
 			advice: "A block device has failed. Unmount it, run `pillarbox image unmap --force DEVICE`, and " +
 				"[map its image again](../guides/images.md#failures).",
 		}, {
-			code: objstore.CacheDisabled, severity: mon.HealthWarn,
+			code: objstore.CacheDisabled, severity: Warn,
 			summary: "the mount runs without its disk cache",
 			advice:  "The disk cache is unusable. Check its disk and permissions, and that no other mount uses it.",
 		}, {
-			code: objstore.KeyMissing, severity: mon.HealthErr,
+			code: objstore.KeyMissing, severity: Err,
 			summary: "encrypted mail can be neither read nor delivered",
 			advice:  "Mail for encrypted accounts is deferred. Restart the mount with `--key-file`.",
 		}},
@@ -290,22 +272,22 @@ var codes = []section{
 	{
 		title: "Backups",
 		entries: []entry{{
-			code: "BACKUP_OLD", severity: mon.HealthWarn,
+			code: BackupOld, severity: Warn,
 			advice: "No complete backup began within the [maximum age](../guides/backup.md#watch-the-age). Check " +
 				"`journalctl -u pillarbox-backup` and the timer, then start a backup. After a restore, run " +
 				"`pillarbox setup --backup LOCATION --adopt`.",
 		}, {
-			code: "BACKUP_MISSING", severity: mon.HealthWarn,
+			code: BackupMissing, severity: Warn,
 			advice: "`pillarbox migrate` has moved accounts into the store, and no complete backup has begun since then. Backups of " +
 				"the old directory now copy only links. [Set up backups](../guides/backup.md#backups), and run one. If you " +
 				"protect the store in another way, run `pillarbox backup max-age off`.",
 		}, {
-			code: "KEY_COPY_OLD", severity: mon.HealthWarn,
+			code: KeyCopyOld, severity: Warn,
 			advice: "A backup or log shipping has found a master key that is newer than the checked copy of the key file. That copy " +
 				"cannot restore accounts that were created or rewrapped since the rotation. Copy the key file off site again, " +
 				"and run `pillarbox key check-copy`.",
 		}, {
-			code: "BACKUP_FAILED", severity: mon.HealthWarn,
+			code: BackupFailed, severity: Warn,
 			advice: "The last backup job has failed, or has stopped reporting for five minutes. `health detail` shows its location " +
 				"and its error. Remove the cause, and start a backup. A success at another location also clears the code, unless " +
 				"the failing job keeps running. If you have given backups up, run `pillarbox backup max-age off`. " +
@@ -313,7 +295,7 @@ var codes = []section{
 				"job also fails if it has written its backup but cannot " +
 				"[extend the Object Lock](../guides/backup.md#protect-the-bucket-with-object-lock).",
 		}, {
-			code: "BACKUP_FORKED", severity: mon.HealthErr,
+			code: BackupForked, severity: Err,
 			advice: "The store was rolled back or cloned, or a placement group has lost changes, so a backup refused its location " +
 				"with exit code 7. That location may have mail that the store has lost. After `pg give-up`, first " +
 				"[restore the accounts in place](../guides/recovery.md#a-group-has-lost-all-replicas), which a rescue would " +
@@ -325,17 +307,17 @@ var codes = []section{
 				"that flag after the rescue. The earlier backups then expire as usual, together with any mail that you have not " +
 				"rescued. A locked hold rules this out.",
 		}, {
-			code: "BACKUP_INCOMPLETE", severity: mon.HealthWarn,
+			code: BackupIncomplete, severity: Warn,
 			advice: "The last backup lacks damaged files. `health detail` names them; for external pools, run `verify`. Restore them " +
 				"from an earlier backup before it expires, and run a backup. If the cause was a provider outage, only run a " +
 				"backup after it.",
 		}, {
-			code: "BACKUP_UNVERIFIED", severity: mon.HealthWarn,
+			code: BackupUnverified, severity: Warn,
 			advice: "Parts of the backup have not been read back for 90 days. Run `pillarbox backup`, which verifies the overdue " +
 				"parts. This warning does not appear if the [download budget](../guides/backup.md#back-up-to-a-bucket) is the " +
 				"cause. Each backup prints the time of the last full verification.",
 		}, {
-			code: "BACKUP_UNKNOWN", severity: mon.HealthWarn,
+			code: BackupUnknown, severity: Warn,
 			advice: "The last backup is dated in the future, or a monitor is damaged or outdated. Correct that, and run a backup.",
 		}},
 	},
@@ -345,16 +327,16 @@ var codes = []section{
 			"host's mount, so monitor every mail host. Only `POOL_BEHIND`, `POOL_NOT_SHIPPED`, `POOL_NOT_COVERED` and " +
 			"`POOL_UNRESTORABLE` appear in cluster health.",
 		entries: []entry{{
-			code: objstore.PoolAway, severity: mon.HealthErr,
+			code: objstore.PoolAway, severity: Err,
 			summary: "an external pool is unreachable",
 			advice: "[Every request to the provider fails](../guides/external-pools.md#provider-outages). Check the network, " +
 				"credentials and provider quota.",
 		}, {
-			code: objstore.PoolNoCredentials, severity: mon.HealthErr,
+			code: objstore.PoolNoCredentials, severity: Err,
 			summary: "an external pool cannot be opened",
 			advice:  "Restart the store with `--pool NAME=FILE`.",
 		}, {
-			code: objstore.PoolDamaged, severity: mon.HealthErr,
+			code: objstore.PoolDamaged, severity: Err,
 			summary: "bodies in an external pool are damaged or missing",
 			advice: "An external body is missing or altered. Check that the pool file names the right bucket. Undelete the objects " +
 				"at the provider if you can, and run `pillarbox verify --repair POOL` on this host. That clears the code for " +
@@ -362,18 +344,18 @@ var codes = []section{
 				"Health tracks only the first several hundred damaged bodies. If there were more, the code stays until you run " +
 				"`pillarbox verify POOL` on this host again, even after you have deleted their files.",
 		}, {
-			code: PoolUnknown, severity: mon.HealthWarn,
+			code: PoolUnknown, severity: Warn,
 			summary: "the external pools were not checked",
 			advice: "Only mounts know the state of external pools, and this host's could not be asked. Start `pillarbox-mount`, or " +
 				"correct the settings file. To check only the cluster, add `--conf /etc/pillarbox`.",
 		}, {
-			code: objstore.PoolNotCovered, severity: mon.HealthWarn,
+			code: objstore.PoolNotCovered, severity: Warn,
 			summary: "log shipping does not cover every file",
 			advice: "A restore from shipped data would lack some files, which `restore --dry-run` names. Set `--ship-bodies on` and " +
 				"wait for the copy. If this persists, start down OSDs, start or upgrade the shipper, repair or delete damaged " +
 				"files, and check for `POOL_REFUSED`.",
 		}, {
-			code: objstore.PoolNotShipped, severity: mon.HealthWarn,
+			code: objstore.PoolNotShipped, severity: Warn,
 			summary: "log shipping is suspended",
 			advice: "New mail has no off-site copy that can be restored.\n\n" +
 				"On a single node, restart the store with `--pool` and `--key-file`. To run without that copy on purpose, use " +
@@ -381,54 +363,42 @@ var codes = []section{
 				"In a cluster, a directory or a tier rule uses an external pool, but neither log shipping nor a standby copies " +
 				"the metadata. [Set up log shipping](../guides/backup.md#ship-a-cluster).",
 		}, {
-			code: objstore.PoolSlow, severity: mon.HealthWarn,
+			code: objstore.PoolSlow, severity: Warn,
 			summary: "the provider throttles requests",
 			advice:  "The provider is throttling requests. Raise its limit, enlarge the disk cache or pause migrations.",
 		}, {
-			code: objstore.PoolVersioned, severity: mon.HealthWarn,
+			code: objstore.PoolVersioned, severity: Warn,
 			summary: "the provider keeps deleted objects",
 			advice: "The provider [keeps old versions](../guides/external-pools.md#versioned-buckets) of deleted mail. Turn " +
 				"versioning off, or expire old versions and set `allow_versioning` in the pool file. Some S3 servers return " +
 				"version IDs without keeping versions. Allow `s3:GetBucketVersioning`, so that Pillarbox can tell.",
 		}, {
-			code: objstore.PoolRefused, severity: mon.HealthWarn,
+			code: objstore.PoolRefused, severity: Warn,
 			summary: "the provider rejects some bodies",
 			advice: "The provider rejects some large bodies, so a restore would lack them. It and any proxy must accept 9 MiB " +
 				"requests. `status` names an inode for `find -inum`.",
 		}, {
-			code: objstore.PoolBehind, severity: mon.HealthWarn,
+			code: objstore.PoolBehind, severity: Warn, permanent: Err,
 			summary: "log shipping is behind",
 			advice: "A restore would lack recent changes. A cluster warns from a lag of one minute, so this is how its health shows " +
 				"a [provider outage](../guides/external-pools.md#provider-outages). If the first upload is still running, wait. " +
 				"Otherwise check the provider, `journalctl -u pillarbox-ship`, and that the flag `shipped` is set. Shipping " +
 				"stops for good [after a rollback or a clone](../guides/backup.md#after-a-rollback-or-a-clone), and in an " +
-				"[emptied bucket](../guides/recovery.md#repair-a-bucket).",
+				"[emptied bucket](../guides/recovery.md#repair-a-bucket). The code is an error if a cluster has lost shipped changes.",
 		}, {
-			code: "POOL_UNRESTORABLE", severity: mon.HealthErr,
+			code: PoolUnrestorable, severity: Err,
 			advice: "`pillarbox verify` has found that the shipped data is damaged, so the store cannot be restored from its pool. " +
 				"Run `pillarbox verify --repair POOL`. Log shipping then uploads the store again, and clears the code. If you " +
 				"have undeleted the objects at the provider, `pillarbox verify POOL` clears it. An " +
 				"[emptied bucket](../guides/recovery.md#repair-a-bucket) needs further steps.",
 		}, {
-			code: objstore.PoolBacklog, severity: mon.HealthWarn,
+			code: objstore.PoolBacklog, severity: Warn,
 			summary: "the log shipping backlog is half full",
 			advice:  "Unshipped data has reached half of `--backlog`. Check the provider and the bandwidth.",
 		}, {
-			code: objstore.PoolBacklogFull, severity: mon.HealthErr,
+			code: objstore.PoolBacklogFull, severity: Err,
 			summary: "the log shipping backlog is full",
 			advice:  "Mail is deferred until the backlog drains. Restore access to the provider, or restart with a larger `--backlog`.",
 		}},
 	},
-}
-
-// lookup returns the zero entry for a code of a newer release.
-func lookup(code objstore.HealthCode) entry {
-	for _, s := range codes {
-		for _, e := range s.entries {
-			if e.code == code {
-				return e
-			}
-		}
-	}
-	return entry{}
 }

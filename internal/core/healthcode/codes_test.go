@@ -1,4 +1,4 @@
-package health
+package healthcode
 
 import (
 	"flag"
@@ -8,14 +8,13 @@ import (
 	"strings"
 	"testing"
 
-	"pillarbox/mon"
 	"pillarbox/objstore"
 )
 
 var updateReference = flag.Bool("update", false, "rewrite docs/reference/health.md")
 
 const referenceIntro = "# Health codes\n\n" +
-	"<!-- Generated from internal/health/codes.go by `make docs`. Do not edit. -->\n\n" +
+	"<!-- Generated from internal/core/healthcode/codes.go by `make docs`. Do not edit. -->\n\n" +
 	"`pillarbox health detail /mail` lists the active codes of a store and its mount, with their causes and the advice below.\n" +
 	"Without the path, it checks a cluster and this host's external pools; with `--data DIR`, a log shipper. It exits with 1 unless\n" +
 	"health is `HEALTH_OK`. The codes are warnings, unless marked as errors.\n"
@@ -29,7 +28,7 @@ func healthReference() string {
 		}
 		for _, e := range s.entries {
 			page += "\n### " + string(e.code) + "\n\n"
-			if e.severity == mon.HealthErr {
+			if e.severity == Err {
 				page += "Error. "
 			}
 			page += e.advice + "\n"
@@ -42,7 +41,7 @@ func healthReference() string {
 }
 
 func TestHealthReference(t *testing.T) {
-	const path = "../../docs/reference/health.md"
+	const path = "../../../docs/reference/health.md"
 	want := healthReference()
 	if *updateReference {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -65,44 +64,53 @@ func allEntries() (all []entry) {
 	return all
 }
 
-// codesIn returns the string literals that have the form of a code in the Go files below paths, apart from the table.
-func codesIn(t *testing.T, paths ...string) (found []objstore.HealthCode) {
+// grep returns the matches in the Go files below paths, apart from tests.
+func grep(t *testing.T, pattern string, paths ...string) []string {
 	t.Helper()
-	args := []string{"-rhoE", "--include=*.go", "--exclude=*_test.go", "--exclude=codes.go", `"[A-Z]+_[A-Z_]+"`}
-	out, err := exec.Command("grep", append(args, paths...)...).Output()
+	cmd := exec.Command("grep", append([]string{"-rhoE", "--include=*.go", "--exclude=*_test.go", pattern}, paths...)...)
+	cmd.Dir = "../../.."
+	out, err := cmd.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for literal := range strings.FieldsSeq(string(out)) {
-		if !strings.HasPrefix(literal, `"HEALTH_`) {
-			found = append(found, objstore.HealthCode(strings.Trim(literal, `"`)))
-		}
-	}
-	return found
+	return strings.Split(strings.TrimSpace(string(out)), "\n")
 }
 
 // The exported mon.HealthCheck has its code as a string, so the compiler cannot find a misspelt one.
 func TestTableMatchesSource(t *testing.T) {
-	byHosts := codesIn(t, "../../objstore/problem.go", "health.go")
-	raised := append(codesIn(t, "../../mon", "."), byHosts...)
-	compared := codesIn(t, "../../cmd/internal/admin", "../../cmd/internal/dashboard", "../../cmd/internal/doctor/store.go", "../../cmd/internal/setup")
-	for _, code := range slices.Concat(raised, compared) {
-		if lookup(code).code != code {
+	const names, literal = "internal/core/healthcode/names.go", `"[A-Z]+_[A-Z_]+"`
+	byHosts := grep(t, literal, "objstore/problem.go")
+	others := grep(t, literal, names, "mon", "internal/health", "cmd/internal/admin", "cmd/internal/dashboard", "cmd/internal/doctor/store.go", "cmd/internal/setup")
+	for _, quoted := range slices.Concat(byHosts, others) {
+		if code := objstore.HealthCode(strings.Trim(quoted, `"`)); lookup(code).code != code && !strings.HasPrefix(quoted, `"HEALTH_`) {
 			t.Errorf("the table lacks %s", code)
+		}
+	}
+	used := grep(t, `healthcode\.\w+`, "mon", "internal")
+	for _, name := range grep(t, `^\s\w+`, names) {
+		if name = strings.TrimSpace(name); !slices.Contains(used, "healthcode."+name) {
+			t.Errorf("nothing raises %s", name)
 		}
 	}
 	seen := map[objstore.HealthCode]bool{}
 	for _, e := range allEntries() {
+		needsSummary := slices.Contains(byHosts, `"`+string(e.code)+`"`) || slices.Contains([]objstore.HealthCode{IDsLow, ClusterUnknown, PoolUnknown}, e.code)
 		switch {
 		case seen[e.code]:
 			t.Errorf("the table has %s twice", e.code)
-		case !slices.Contains(raised, e.code):
-			t.Errorf("nothing raises %s", e.code)
-		case e.severity != mon.HealthWarn && e.severity != mon.HealthErr:
+		case e.severity != Warn && e.severity != Err:
 			t.Errorf("%s has the severity %q", e.code, e.severity)
-		case e.summary == "" && slices.Contains(byHosts, e.code):
-			t.Errorf("Raise needs a summary for %s", e.code)
+		case e.summary == "" && needsSummary:
+			t.Errorf("health.Raise needs a summary for %s", e.code)
 		}
 		seen[e.code] = true
+	}
+}
+
+func TestSeveritiesComeFromTable(t *testing.T) {
+	for _, check := range grep(t, `HealthCheck\{([^}].*|$)`, "mon", "internal/health") {
+		if !strings.Contains(check, "healthcode.Severity(") {
+			t.Errorf("use status.Raise or health.Raise instead of %s", check)
+		}
 	}
 }
