@@ -190,7 +190,9 @@ func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 				p.ReadHeaders(ctx, &it)
 			}
 			p.result.Restored, written[j.dir] = append(p.result.Restored, it), true
-			p.gone.file(j.file)
+			for _, f := range p.twins.finish(j.file) {
+				p.gone.file(f)
+			}
 		case unix.EEXIST: // a wrapped EEXIST is about another name
 			p.result.Existing = append(p.result.Existing, it)
 		default:

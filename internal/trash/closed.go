@@ -26,9 +26,6 @@ import (
 // It differs from the mode of an account that a backup is filling.
 const closedMode = lostgroup.DefersMode | 0o500
 
-var errLeftClosed = errors.New("an interrupted 'trash restore' has left the account closed, and its new mail is deferred; " +
-	"repeat that command, with a --since that still covers the removal")
-
 // NoteClosed is for the dry run of a restore that closes an account.
 const NoteClosed = "Dovecot cannot open a removed account until all of it is back, and defers its new mail until then"
 
@@ -116,21 +113,16 @@ func (p *plan) checkClosed() error {
 // createClosed is the plan's first write. If it fails, everything stays in the trash, so that no dbox is split.
 func (p *plan) createClosed(ctx context.Context) {
 	for _, path := range slices.Sorted(maps.Keys(p.closed)) { // Dovecot too begins with an mdbox's folders
-		if err := p.ensure(ctx, p.closed[path]); err != nil {
+		err := p.ensure(ctx, p.closed[path])
+		if err == nil && !p.DryRun {
+			err = p.markSelection(ctx, path)
+		}
+		if err != nil {
 			for _, j := range p.jobs {
 				j.err = cmp.Or(j.err, err)
 			}
 			p.dirs, p.rights, p.refused[p.tree.top.path] = nil, nil, true
 			return
-		}
-	}
-}
-
-// reportClosed names the closed directories of an account that the options select nothing from.
-func (r *restore) reportClosed(t *tree) {
-	for _, d := range append([]*directory{t.top}, t.dirs...) {
-		if t.volume != objstore.RootVolume && isClosed(d.path) {
-			r.fail(d.path, errLeftClosed)
 		}
 	}
 }
@@ -151,9 +143,17 @@ func (r *restore) makeClosed(d *directory) (made bool, _ error) {
 
 // reopen must precede the removal of the last entries, without which no restore would find the directories.
 func (p *plan) reopen(ctx context.Context) error {
+	if slices.ContainsFunc(p.jobs, p.keepsClosed) {
+		p.refused[p.tree.top.path] = true
+		p.leftClosed = slices.AppendSeq(p.leftClosed, maps.Keys(p.closed))
+		return nil
+	}
 	for path, d := range p.closed {
 		if p.made[path] || isClosed(path) {
-			err := p.inDir(path, func(dir *os.File) error { return errors.Join(p.copyMetadata(ctx, dir, d.attr), dir.Sync()) })
+			err := eachSelectionMark(path, func(name string) error { return p.unlink(path, name) })
+			if err == nil {
+				err = p.inDir(path, func(dir *os.File) error { return errors.Join(p.copyMetadata(ctx, dir, d.attr), dir.Sync()) })
+			}
 			if err != nil {
 				return fmt.Errorf("restore the owner and mode of %q: %w", path, err)
 			}
@@ -163,6 +163,12 @@ func (p *plan) reopen(ctx context.Context) error {
 		p.gone.release(d)
 	}
 	return nil
+}
+
+// keepsClosed reports whether a dbox lacks a file that a repeated restore could still add.
+func (p *plan) keepsClosed(j *job) bool {
+	failed := j.err != nil && !errors.Is(j.err, unix.EEXIST) && !errors.Is(j.err, errDboxConflict)
+	return failed && maildir.IsDboxFile(j.path()) && p.inClosed(j.dir)
 }
 
 // explainClosed adds the consequence of a failed restore to its error.

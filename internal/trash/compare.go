@@ -89,13 +89,12 @@ func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
 	c.Dboxes = slices.DeleteFunc(slices.Clone(t.dboxes), func(b Dbox) bool {
 		return !mountpoint.Within(b.Path, c.Path) && !mountpoint.Within(c.Path, b.Path)
 	})
-	expected := map[placedName]bool{}
-	live := newLiveMessages(func(place placedName) bool { return !expected[place] })
+	live := liveMessages{expected: map[placedName]bool{}, found: map[placedName]string{}, others: map[fingerprint][]*placedName{}}
 	messages := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool { return !f.isMessage() })
 	for _, f := range messages {
-		expected[placeOf(f.path())] = true
+		live.expected[placeOf(f.path())] = true
 	}
-	if err := live.list(ctx, s.Path); err != nil {
+	if err := eachMessage(ctx, s.Path, live.add); err != nil {
 		return nil, err
 	}
 	for _, f := range messages {
@@ -184,17 +183,13 @@ func fingerprints(name string, a objstore.Attr) []fingerprint {
 
 // liveMessages lists the messages of an account while its user works.
 type liveMessages struct {
-	mayBeMoved func(placedName) bool         // each match costs a stat
-	found      map[placedName]string         // the path
-	others     map[fingerprint][]*placedName // those that may be moved
+	expected map[placedName]bool           // each other message costs a stat
+	found    map[placedName]string         // the path
+	others   map[fingerprint][]*placedName // those that may be moved
 }
 
-func newLiveMessages(mayBeMoved func(placedName) bool) *liveMessages {
-	return &liveMessages{mayBeMoved: mayBeMoved, found: map[placedName]string{}, others: map[fingerprint][]*placedName{}}
-}
-
-// list makes at least two passes, because a message or a folder can move behind one.
-func (l *liveMessages) list(ctx context.Context, account string) error {
+// eachMessage makes at least two passes over a live account, because a message or a folder can move behind one.
+func eachMessage(ctx context.Context, account string, visit func(path string) error) error {
 	var before map[string]bool
 	for range maxPasses {
 		dirs, settled := map[string]bool{}, before != nil
@@ -205,8 +200,8 @@ func (l *liveMessages) list(ctx context.Context, account string) error {
 				return filepath.SkipDir
 			case e.IsDir():
 				dirs[path], err = true, context.Cause(ctx)
-			case maildir.IsMessagePath(path) && !maildir.IsDboxFile(path):
-				err = l.add(path)
+			case maildir.IsMessagePath(path):
+				err = visit(path)
 			}
 			if isMissing(err) {
 				settled, err = settled && path == account, nil
@@ -222,8 +217,11 @@ func (l *liveMessages) list(ctx context.Context, account string) error {
 }
 
 func (l *liveMessages) add(path string) error {
+	if maildir.IsDboxFile(path) {
+		return nil
+	}
 	place := placeOf(path)
-	if l.found[place] == "" && l.mayBeMoved(place) {
+	if l.found[place] == "" && !l.expected[place] {
 		var st unix.Stat_t
 		if err := unix.Lstat(path, &st); err != nil {
 			return &fs.PathError{Op: "stat", Path: path, Err: err}

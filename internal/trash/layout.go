@@ -87,7 +87,7 @@ func (r *restore) askLayout(ctx context.Context, account string) {
 	}
 	if u := r.seq.user(ctx, account); u != nil {
 		if top, nests := u.NestsFolders(ctx); top != "" {
-			r.layouts = map[string]bool{top: nests}
+			r.nested[top] = nests
 		}
 	}
 }

@@ -263,11 +263,7 @@ func (r *restore) publicTopOf(folder *directory) *directory {
 
 // nestsFolders reports whether a Maildir has Dovecot's LAYOUT=fs: its folders' names begin with no dot.
 func (r *restore) nestsFolders(top *directory) bool {
-	nests, known := r.layouts[top.path]
-	if !known {
-		nests, known = r.nested[top]
-	}
-	if known {
+	if nests, known := r.nested[top.path]; known {
 		return nests
 	}
 	plain := map[bool]int{}
@@ -282,8 +278,8 @@ func (r *restore) nestsFolders(top *directory) bool {
 			plain[filepath.Base(d.path)[0] != '.']++
 		}
 	}
-	r.nested[top] = plain[true] > plain[false]
-	return r.nested[top]
+	r.nested[top.path] = plain[true] > plain[false]
+	return r.nested[top.path]
 }
 
 // markFolder creates the empty file that identifies a Maildir++ folder.

@@ -47,6 +47,7 @@ type plan struct {
 	tree   *tree
 	target string // the account that receives them
 	jobs   []*job
+	twins  twins
 	dirs   []*directory // to create even if no job needs them
 	rights []*directory // existing folders that get their rights back
 
@@ -61,19 +62,18 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	r.askLayout(ctx, p.target)
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.total += int64(len(files))
-	imported, err := r.importedAgain(ctx, t, files)
-	if err != nil {
-		return nil, err
+	if r.snapshot == nil && !r.To.IsSet() {
+		p.twins = findTwins(t.files)
 	}
-	returned, err := r.returnedElsewhere(ctx, t, files)
+	returned, err := p.findReturned(ctx, files)
 	if err != nil {
 		return nil, err
 	}
 	for _, f := range files {
 		j := &job{file: f, dir: f.dir.path, name: f.Name}
 		switch {
-		case imported[f] || returned[f]:
-			j.err = unix.EEXIST
+		case returned[f] != nil:
+			j.err = returned[f]
 		case r.To.IsSet() && !f.isMessage():
 			j.err = errDboxElsewhere
 		case f.isMessage():
@@ -85,7 +85,7 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	}
 	blocked := dboxConflicts(files) // after planFile, which takes a file that Dovecot has just created for the restored one
 	for _, j := range p.jobs {
-		if blocked(j.file.dir) && !imported[j.file] && !returned[j.file] && !r.To.IsSet() {
+		if blocked(j.file.dir) && returned[j.file] == nil && !r.To.IsSet() {
 			j.err = errDboxConflict
 		}
 	}

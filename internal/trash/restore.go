@@ -55,15 +55,15 @@ type restore struct {
 	folders map[string]*folder    // by path
 	claimed map[string]bool       // paths of other files
 	made    map[string]bool       // paths of the directories that were created
-	nested  map[*directory]bool   // see nestsFolders
+	nested  map[string]bool       // by path; see nestsFolders
 	closed  map[string]*directory // by path; see planClosed
-	layouts map[string]bool       // nestsFolders according to Dovecot, by path
 	account *directory            // the top of the current volume
 	held    bool                  // the current volume has a hold
 
-	named     map[string]bool // paths of the accounts reached so far
-	refused   map[string]bool // those that a check has stopped
-	encrypted map[objstore.VolumeID]bool
+	named      map[string]bool // paths of the accounts reached so far
+	refused    map[string]bool // those that a check has stopped
+	leftClosed []string        // see reportLeftClosed
+	encrypted  map[objstore.VolumeID]bool
 }
 
 // newRestore reads a snapshot, or the trash for nil.
@@ -73,7 +73,7 @@ func (m *Mount) newRestore(seq *Sequence, opt RestoreOptions, from *Snapshot) *r
 	}
 	return &restore{
 		Mount: m, RestoreOptions: opt, result: Restored{Restored: []Item{}, Existing: []Item{}, Failed: []Item{}, Other: []Item{}}, gone: removal{}, ready: map[*directory]error{},
-		encrypted: map[objstore.VolumeID]bool{}, nested: map[*directory]bool{}, seq: seq, named: map[string]bool{}, refused: map[string]bool{},
+		encrypted: map[objstore.VolumeID]bool{}, nested: map[string]bool{}, seq: seq, named: map[string]bool{}, refused: map[string]bool{},
 	}
 }
 
@@ -86,6 +86,7 @@ func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, erro
 	}
 	err := m.eachSelectedTree(ctx, func(t *tree) error { return r.fromTrash(ctx, t) })
 	if err == nil {
+		r.reportLeftClosed()
 		err = r.finishAll(ctx)
 	}
 	if len(r.result.Restored)+len(r.result.Failed) == 0 && m.hasMdbox() {
@@ -114,13 +115,20 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	if r.refused[top.path] { // this older account must not take the place of the newer one
 		return nil
 	}
+	refuse := func(cause error) error {
+		r.refused[top.path] = true
+		r.fail(top.path, cause)
+		return context.Cause(ctx)
+	}
+	if err := r.checkLeftClosed(ctx, t); err != nil {
+		return refuse(err)
+	}
 	files, dirs := r.selected(t)
 	files, err := r.withoutRestored(ctx, t.volume, files)
 	if err != nil {
 		return err
 	}
 	if r.noteTrashFolder(t, files); len(files)+len(dirs) == 0 {
-		r.reportClosed(t)
 		return nil
 	}
 	var doubt error
@@ -134,16 +142,14 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	r.seq.NeedsSpace = r.held // otherwise each batch frees its entries
 	p, err := r.newPlan(ctx, t, files, dirs)
 	if err != nil {
-		return err
+		return refuse(err)
 	}
 	home, err := p.planHome(ctx)
 	if err != nil {
-		return err
+		return refuse(err)
 	}
 	if err := p.run(ctx, doubt); mailmerge.IsRefusal(err) {
-		r.refused[top.path] = true
-		r.fail(top.path, err)
-		return nil
+		return refuse(err)
 	} else if err != nil {
 		return p.explainClosed(err)
 	}

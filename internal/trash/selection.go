@@ -45,20 +45,37 @@ func (d *directory) within(path string) bool {
 
 func (f *file) within(path string) bool { return f.path() == path || f.dir.within(path) }
 
+// selection is the part of the trash that a restore asks for.
+type selection struct {
+	Period
+	path    string
+	shallow bool
+}
+
+func (r *restore) selection() selection { return selection{r.Period, r.Path, r.Shallow} }
+
+func (s selection) hasFile(f *file) bool {
+	excluded := f.isControl() || s.shallow && f.item().Folder != s.path
+	return !excluded && s.includes(f.Deleted) && f.within(s.path)
+}
+
+func (s selection) hasDir(d *directory) bool {
+	return !s.shallow && s.includes(d.deleted) && d.within(s.path)
+}
+
 // selected returns the entries of the trash that the options ask for.
 func (r *restore) selected(t *tree) (files []*file, dirs []*directory) {
 	for _, f := range t.files {
 		staysBehind := r.To.IsSet() && !f.isMessage() && !f.holdsMail()
-		excluded := f.isControl() || staysBehind || r.Shallow && f.item().Folder != r.Path
-		if !excluded && r.includes(f.Deleted) && f.within(r.Path) {
+		if !staysBehind && r.selection().hasFile(f) {
 			files = append(files, f)
 		}
 	}
-	if r.To.IsSet() || r.Shallow {
+	if r.To.IsSet() {
 		return files, nil
 	}
 	for _, d := range t.dirs {
-		if r.includes(d.deleted) && d.within(r.Path) && !r.refused[d.path] {
+		if r.selection().hasDir(d) && !r.refused[d.path] {
 			dirs = append(dirs, d)
 		}
 	}

@@ -109,18 +109,65 @@ func TestEmptiedMailReturnsOnce(t *testing.T) {
 	u.wantTen(t, "Work", "both restores")
 }
 
-func TestMovedSdboxMailReturnsOnce(t *testing.T) {
+func TestMovedMailReturnsOnce(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
-	u := newLayoutUser(t, s.site, "mail_location = sdbox:~/sdbox")
-	c := u.login(t, u.name, nil)
-	fillFolder(t, c, "Work")
-	s.backUp(t)
-	expungeAll(t, c, "Work", 10)
-	s.restore(t, "restored 10 messages", "--dovecot-conf", u.conf, u.home)
-	selectBox(t, c, "Work")
-	_, err := c.Move(all(), "INBOX").Wait()
-	ok(t, "MOVE", err)
-	wantOutput(t, false, "files restored: 0", "trash", "restore", u.home)
+	for _, format := range []string{"maildir", "sdbox"} {
+		for _, loss := range []string{"messages", "folder", "account"} {
+			t.Run(format+"-"+loss, func(t *testing.T) {
+				u := newLayoutUser(t, s.site, "mail_location = "+format+":~/mail")
+				c := u.login(t, u.name, nil)
+				ok(t, "CREATE", c.Create("Done", nil).Wait())
+				fillFolder(t, c, "Work")
+				s.backUp(t)
+				switch loss {
+				case "messages":
+					expungeAll(t, c, "Work", 10)
+				case "folder":
+					selectBox(t, c, "INBOX")
+					ok(t, "DELETE", c.Delete("Work").Wait())
+				default:
+					ok(t, "LOGOUT", c.Logout().Wait())
+					harness.Eventually(t, "the home is removed", func() bool { return os.RemoveAll(u.home) == nil })
+				}
+				s.restore(t, "restored 1", "--dovecot-conf", u.conf, u.home)
+				c = u.login(t, u.name, nil)
+				selectBox(t, c, "Work")
+				_, err := c.Move(imap.SeqSetNum(1, 2, 3), "Done").Wait()
+				ok(t, "MOVE", err)
+				wantOutput(t, false, "files restored: 0", "trash", "restore", "--dovecot-conf", u.conf, u.home)
+				if done, work := selectBox(t, c, "Done"), selectBox(t, c, "Work"); done != 3 || work != 7 {
+					t.Errorf("Done has %d messages and Work has %d, want 3 and 7", done, work)
+				}
+			})
+		}
+	}
+}
+
+// TestCopiesReturnWithTheirFolders restores two of three folders with the same messages, one after the other.
+func TestCopiesReturnWithTheirFolders(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	for format, prefix := range map[string]string{"maildir": "/mail/.", "sdbox": "/mail/mailboxes/"} {
+		t.Run(format, func(t *testing.T) {
+			u := newLayoutUser(t, s.site, "mail_location = "+format+":~/mail")
+			c, folders := u.login(t, u.name, nil), []string{"First", "Second"}
+			fillFolder(t, c, "Work")
+			for _, folder := range folders {
+				ok(t, "CREATE", c.Create(folder, nil).Wait())
+				_, err := c.Copy(all(), folder).Wait()
+				ok(t, "COPY", err)
+			}
+			time.Sleep(11 * time.Second) // the leader would take an earlier unlink for the end of a move
+			for _, folder := range folders {
+				ok(t, "DELETE", c.Delete(folder).Wait())
+			}
+			for _, folder := range folders {
+				harness.Run(t, "trash", "restore", "--dovecot-conf", u.conf, u.home+prefix+folder)
+				if n := selectBox(t, c, folder); n != 10 {
+					t.Errorf("%s has %d of 10 messages", folder, n)
+				}
+			}
+		})
+	}
 }
 
 func TestRestoreReplacedMessages(t *testing.T) {

@@ -30,11 +30,13 @@ func TestDeliveryDuringDboxRestore(t *testing.T) {
 				return save.Run()
 			}
 
-			killOnceCreated(t, u.home, append(restore, u.home)...)
+			killOnceCreated(t, u.home+"/mail", append(restore, u.home)...)
 			deferred := deliver() != nil
 			if deferred {
 				wantDeferral(t, u.home)
 				wantOutput(t, true, "has left the account closed", append(restore, "--until", "1h", u.home)...)
+				wantOutput(t, true, "finish it: restore", append(restore, u.home+"/mail/mailboxes/Work")...)
+				wantDeferral(t, u.home)
 			}
 			if harness.Run(t, append(restore, u.home)...); deferred {
 				ok(t, "the repeated delivery", deliver())

@@ -1,0 +1,63 @@
+package trash
+
+import (
+	"slices"
+
+	"pillarbox/objstore"
+)
+
+// twins groups the entries of each message that was in a deleted folder and in another folder.
+// A group leaves the trash together. Otherwise the next restore would take the first copy that
+// has returned for one that the user has moved, and skip the others.
+type twins map[*file]*twinGroup
+
+type twinGroup struct {
+	files    []*file
+	restored int
+}
+
+func findTwins(files []*file) twins {
+	type key struct {
+		name string
+		ino  objstore.Ino // sdbox copies are links with other names
+	}
+	copies := map[key][]*file{}
+	for _, f := range files {
+		k := key{ino: f.Ino}
+		if f.isMessage() {
+			k = key{name: placeOf(f.path()).name}
+		}
+		if f.holdsMail() && !hasFolder(copies[k], f.folder().path) {
+			copies[k] = append(copies[k], f)
+		}
+	}
+	all := twins{}
+	for _, files := range copies {
+		if len(files) > 1 && slices.ContainsFunc(files, func(f *file) bool { return f.dir.removed() }) {
+			g := &twinGroup{files: files}
+			for _, f := range files {
+				all[f] = g
+			}
+		}
+	}
+	return all
+}
+
+func hasFolder(files []*file, folder string) bool {
+	return slices.ContainsFunc(files, func(f *file) bool { return f.folder().path == folder })
+}
+
+// has reports whether the trash also has a message as a part of another folder.
+func (t twins) has(f *file, folder string) bool { return t[f] != nil && hasFolder(t[f].files, folder) }
+
+// finish records that a file has returned, and returns the entries that may now leave the trash.
+func (t twins) finish(f *file) []*file {
+	g := t[f]
+	if g == nil {
+		return []*file{f}
+	}
+	if g.restored++; g.restored < len(g.files) {
+		return nil
+	}
+	return g.files
+}
