@@ -94,6 +94,23 @@ func TestFolderWithOtherRightsIsRefused(t *testing.T) {
 	live.want("delivered", live.rescue(lost).Delivered, "/alice/.Staff/cur/1")
 }
 
+func TestLinkedRightsAreCompared(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	lost := live.fork()
+	link := func(s *testStore) {
+		s.apply(objstore.Create{Parent: s.dirAt("/alice/.Staff"), Name: "dovecot-acl", Mode: objstore.ModeSymlink | 0o777, Target: "../staff-acl"})
+	}
+	lost.put("/alice/.Staff/cur/1")
+	link(lost)
+	live.put("/alice/cur/new", "/alice/.Staff/cur/2")
+	if report, _ := live.try(Options{}, lost); len(report.Delivered) > 0 || !strings.Contains(fmt.Sprint(report.Failed), "other rights") {
+		t.Errorf("got %+v", report)
+	}
+	link(live)
+	live.want("delivered", live.rescue(lost).Delivered, "/alice/.Staff/cur/1")
+}
+
 func TestRenamedFolderIsFound(t *testing.T) {
 	live := newStore(t, "a")
 	live.put("/alice/cur/old", "/alice/.Work/cur/1", "/alice/.Junk/cur/2")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 
+	"pillarbox/cachefs"
 	"pillarbox/internal/core/filecopy"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
@@ -22,15 +23,19 @@ func (a *account) checkRights(ctx context.Context, src, dst *node) error {
 	}
 	for _, name := range maildir.RightsFiles {
 		attr, err := a.from.Lookup(ctx, src.attr.Ino, name)
-		if objstore.Gone(err) || attr.Mode&objstore.ModeType == objstore.ModeSymlink {
+		if objstore.Gone(err) {
 			continue
 		}
 		var earlier, now string
+		var live *objstore.Attr
 		if err == nil {
-			earlier, err = readText(ctx, a.from.FS, attr, mailmerge.MaxRightsSize)
+			earlier, err = readRights(ctx, a.from.FS, attr)
 		}
 		if err == nil {
-			now, err = destination{a.to.FS}.Read(ctx, path.Join(dst.path(), name), mailmerge.MaxRightsSize)
+			live, err = destination{a.to.FS}.Stat(ctx, path.Join(dst.path(), name))
+		}
+		if err == nil && live != nil {
+			now, err = readRights(ctx, a.to.FS, *live)
 		}
 		if err != nil {
 			return fmt.Errorf("compare the folder's %s: %w", name, err)
@@ -39,6 +44,14 @@ func (a *account) checkRights(ctx context.Context, src, dst *node) error {
 		}
 	}
 	return nil
+}
+
+// readRights returns the text of an ACL, or the target of a symbolic link to one.
+func readRights(ctx context.Context, fs *cachefs.FS, a objstore.Attr) (string, error) {
+	if a.Mode&objstore.ModeType == objstore.ModeSymlink {
+		return fs.Readlink(ctx, a.Ino)
+	}
+	return readText(ctx, fs, a, mailmerge.MaxRightsSize)
 }
 
 // prepareNewFolder gives a folder that the target lacks its rights and its subscription.
