@@ -27,12 +27,14 @@ func raise(next uint64, since time.Time) (uint64, error) {
 	return max(next+minGap, floorAt(since)), nil
 }
 
+var pop3Header = regexp.MustCompile(`^/[23] (\d+) `)
+
 // listFormats have patterns for the next UID in a list's header, and for a line's UID and the
 // delivery time that begins its file name.
 var listFormats = []struct{ header, line *regexp.Regexp }{
 	{regexp.MustCompile(`^3 (?:.* )?N(\d+)`), regexp.MustCompile(`^(?P<uid>\d+) (?:[^: ]\S* )*:(?P<time>\d{10}\.)?`)}, // Dovecot
 	{regexp.MustCompile(`^1 \d+ (\d+)`), regexp.MustCompile(`^(?P<uid>\d+) (?P<time>\d{10}\.)?`)},                     // Courier IMAP
-	{regexp.MustCompile(`^/[23] (\d+) `), regexp.MustCompile(`^(?P<time>\d{10}\.)?\S* \d+ (?P<uid>\d+)`)},             // Courier POP3
+	{pop3Header, regexp.MustCompile(`^(?P<time>\d{10}\.)?\S* \d+ (?P<uid>\d+)`)},                                      // Courier POP3
 }
 
 // skipInList raises the next UID of a list. It drops the messages that arrived between since and

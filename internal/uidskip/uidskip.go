@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/core/wait"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -41,6 +42,14 @@ type Result struct {
 	Renumbered int      `json:"renumbered_messages"`
 	Failed     int      `json:"failed_accounts"`
 	Failures   []string `json:"failures,omitempty"` // the first maxFailures
+
+	pop3Lists []string // paths
+}
+
+func (r *Result) fail(dir string, err error) {
+	if r.Failed++; r.Failed <= maxFailures {
+		r.Failures = append(r.Failures, fmt.Sprintf("%s: %v", dir, err))
+	}
 }
 
 // Run raises the next UID of every folder. Mail servers can keep running, and Run can be repeated.
@@ -57,9 +66,9 @@ func Run(ctx context.Context, opt Options) (total Result, err error) {
 		defer mu.Unlock()
 		total.Accounts, total.Folders, total.Renumbered = total.Accounts+1, total.Folders+r.Folders, total.Renumbered+r.Renumbered
 		if err != nil {
-			if total.Failed++; total.Failed <= maxFailures {
-				total.Failures = append(total.Failures, fmt.Sprintf("%s: %v", dir, err))
-			}
+			total.fail(dir, err)
+		} else {
+			total.pop3Lists = append(total.pop3Lists, r.pop3Lists...)
 		}
 		opt.Progress(total.Accounts)
 	}
@@ -84,8 +93,18 @@ func Run(ctx context.Context, opt Options) (total Result, err error) {
 		})
 		return fs.SkipDir
 	})
-	err = errors.Join(err, jobs.Wait())
-	return total, err
+	if err := errors.Join(err, jobs.Wait()); err != nil || len(total.pop3Lists) == 0 {
+		return total, err
+	}
+	if err := wait.Sleep(ctx, pop3LoginTime); err != nil {
+		return total, err
+	}
+	for _, list := range total.pop3Lists {
+		if err := checkPOP3List(list, opt.Since); err != nil {
+			total.fail(filepath.Dir(list), err)
+		}
+	}
+	return total, nil
 }
 
 // holdsFolder reports whether a directory has a UID list, or is the top of a user's mail.
@@ -127,6 +146,9 @@ func skipAccount(ctx context.Context, dir string, opt Options) (r Result, errs e
 			var dropped int
 			if dropped, err = skipInFile(ctx, account, name, opt.Since); err == nil {
 				r.Folders, r.Renumbered = r.Folders+1, r.Renumbered+dropped
+			}
+			if base == maildir.CourierPOP3List {
+				r.pop3Lists = append(r.pop3Lists, filepath.Join(dir, name))
 			}
 		}
 		if err != nil {

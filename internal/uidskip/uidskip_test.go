@@ -27,3 +27,21 @@ func TestFoldersNamedLikeMaildirParts(t *testing.T) {
 		}
 	}
 }
+
+func TestPOP3LoginUndoesSkip(t *testing.T) {
+	account, since := t.TempDir(), time.Now()
+	list := account + "/courierpop3dsizelist"
+	login := func() {
+		if err := errors.Join(os.MkdirAll(account+"/tmp", 0o700), os.WriteFile(list, []byte("/3 5 1700000000\n"), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	login()
+	r, err := skipAccount(t.Context(), account, Options{Since: since})
+	if err := errors.Join(err, checkPOP3List(list, since)); err != nil || len(r.pop3Lists) != 1 {
+		t.Fatalf("the lists to check are %q: %v", r.pop3Lists, err)
+	}
+	if login(); checkPOP3List(r.pop3Lists[0], since) == nil {
+		t.Error("the earlier list passes the check")
+	}
+}
