@@ -37,13 +37,11 @@ type CreateFunc func(*cachefs.FS, context.Context, objstore.Create) (objstore.At
 
 // Create creates a regular file, with the flags of open(2).
 func (g *Guard) Create(ctx context.Context, thread, flags uint32, c objstore.Create, create CreateFunc) (a objstore.Attr, h *cachefs.Handle, err error) {
-	// A barred process would leave a lock file behind that it cannot write, and others would wait two minutes for it.
-	check := func() (context.Context, error) { return ctx, g.bars.check(thread, c.Parent.Volume()) }
 	open := func(ctx context.Context, marked objstore.Create) (a objstore.Attr, err error) {
 		a, h, err = create(g.fs, ctx, marked)
 		return a, err
 	}
-	err = g.change(thread, c.Parent.Volume(), check, func(ctx context.Context) (err error) {
+	err = g.addName(ctx, thread, c.Parent, func(ctx context.Context) (err error) {
 		a, err = g.lockFiles.Create(ctx, thread, flags, c, open)
 		return err
 	})
@@ -51,8 +49,18 @@ func (g *Guard) Create(ctx context.Context, thread, flags uint32, c objstore.Cre
 }
 
 // Link is cachefs.FS.Link for a thread.
-func (g *Guard) Link(ctx context.Context, thread uint32, c objstore.Link) (objstore.Attr, error) {
-	return g.lockFiles.Link(ctx, thread, c)
+func (g *Guard) Link(ctx context.Context, thread uint32, c objstore.Link) (a objstore.Attr, err error) {
+	err = g.addName(ctx, thread, c.Parent, func(ctx context.Context) (err error) {
+		a, err = g.lockFiles.Link(ctx, thread, c)
+		return err
+	})
+	return a, err
+}
+
+// addName refuses only a barred process. It would leave a lock file behind that it cannot write, so
+// that others wait two minutes, or a message that it cannot enter into the index.
+func (g *Guard) addName(ctx context.Context, thread uint32, dir objstore.Ino, run func(context.Context) error) error {
+	return g.change(thread, dir.Volume(), func() (context.Context, error) { return ctx, g.bars.check(thread, dir.Volume()) }, run)
 }
 
 // Remove unlinks a file.

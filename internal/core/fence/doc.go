@@ -24,7 +24,7 @@
 //
 // # Changes
 //
-// Create, Remove, Rename and ChangeData all go through Guard.change, which has three steps:
+// Create, Link, Remove, Rename and ChangeData all go through Guard.change, which has three steps:
 //
 //  1. Check the caller's restrictions. If locks or tracked files are involved, first pin the context
 //     to the current lease. A loss after the check then still fails the change.
@@ -32,8 +32,7 @@
 //     files that the change acquires or releases.
 //  3. If either step has failed with objstore.Fenced or cachefs.ErrLost, kick the caller.
 //
-// Link needs no check, because it replaces nothing. The checks send no request to the store
-// unless the account has had a loss or the mount has crashed.
+// The checks send no request to the store unless the account has had a loss or the mount has crashed.
 //
 // # Kicks
 //

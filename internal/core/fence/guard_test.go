@@ -162,6 +162,9 @@ func TestBarredProcessMayOnlyRollBack(t *testing.T) {
 		m.want("its own message", m.unlink(lda, inbox, fmt.Sprintf("1.M2P%d.host", lda.PID)), nil)
 		m.want("another message", m.unlink(lda, inbox, "1.M2P999.host"), objstore.Fenced)
 		m.want("an index", m.unlink(lda, top, "dovecot.index"), objstore.Fenced)
+		original := m.create(m.host.Start(caller.NotDovecot), inbox, "original")
+		_, err := m.Link(m.Context(), lda.PID, objstore.Link{Ino: original.Ino(), Parent: inbox, Name: "copy"})
+		m.want("a link", err, objstore.Fenced)
 	})
 }
 
