@@ -105,6 +105,25 @@ func TestQuotaCourier(t *testing.T) {
 	}
 }
 
+// TestQuotaAllowsUntaggedUIDList writes a UID list as Courier-IMAP does after the tested version.
+func TestQuotaAllowsUntaggedUIDList(t *testing.T) {
+	s := quotaSite(t, harness.Options{})
+	home := s.account(t, "example.org", "a", vmailID)
+	must(t, vmailID, "mkdir", "-p", home+"/Maildir/tmp")
+	harness.Run(t, "quota", "set", "--files", "1", home)
+	must(t, 0, "cp", "/bin/sh", s.base+"/imapd")
+	writes := func(program, name string) bool {
+		script := `cd "$0"; : >tmp/$1; seq 30000 >tmp/$1; mv tmp/$1 courierimapuiddb`
+		return command(vmailID, program, "-ec", script, home+"/Maildir", name).Run() == nil
+	}
+	if writes("sh", "1700000000.M1P2.mx") || writes(s.base+"/imapd", "1700000000.M1P2_0.mx") {
+		t.Error("the quota allows a message")
+	}
+	if !writes(s.base+"/imapd", "1700000000.M1P2.mx") {
+		t.Error("the quota refuses the UID list")
+	}
+}
+
 // TestQuotaReplies checks the table in docs/design/volumes.md, for a refused create and a refused write.
 func TestQuotaReplies(t *testing.T) {
 	harness.Long(t)

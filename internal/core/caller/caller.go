@@ -10,6 +10,8 @@ type Processes interface {
 	IsExitingDovecot(pid uint32) bool
 	// IsPurge reports whether a process runs 'doveadm purge'.
 	IsPurge(pid uint32) bool
+	// IsCourierIMAP reports whether a process has the name of Courier's IMAP server.
+	IsCourierIMAP(pid uint32) bool
 	// StartedAfter reports whether a process has certainly started after t.
 	StartedAfter(pid uint32, t time.Time) bool
 	// OwnPID returns the ID that a process has in its own PID namespace.

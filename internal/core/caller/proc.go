@@ -87,6 +87,12 @@ func (Proc) IsPurge(pid uint32) bool {
 	return err == nil && slices.Contains(words, "purge") && path.Base(words[0]) == "doveadm"
 }
 
+// IsCourierIMAP implements Processes.
+func (Proc) IsCourierIMAP(pid uint32) bool {
+	name, err := read(pid, procfs.Proc.Comm)
+	return err == nil && name == "imapd"
+}
+
 // clockTick is the unit of a process's start time, which the kernel rounds down.
 const clockTick = 10 * time.Millisecond
 

@@ -124,6 +124,14 @@ func HasRole(name string, roles Role) bool {
 	return false
 }
 
+// IsUntaggedDelivery reports whether a name is TIME.M<microseconds>P<process>.HOST, without a tag of Courier.
+func IsUntaggedDelivery(name string) bool {
+	rest, ok := cutDeliveryTime(name)
+	process, _, _ := strings.Cut(rest, ".")
+	_, tag, _ := strings.Cut(process, "_")
+	return ok && strings.HasPrefix(process, "M") && tag == ""
+}
+
 // IsLockName reports whether a name has the role Lock.
 func IsLockName(name string) bool { return strings.HasSuffix(name, "lock") && HasRole(name, Lock) }
 

@@ -61,6 +61,9 @@ func (h *Host) IsExitingDovecot(pid uint32) bool {
 // IsPurge implements caller.Processes.
 func (h *Host) IsPurge(pid uint32) bool { return h.find(pid).Purges }
 
+// IsCourierIMAP implements caller.Processes. A Host runs no Courier.
+func (*Host) IsCourierIMAP(uint32) bool { return false }
+
 // StartedAfter implements caller.Processes.
 func (h *Host) StartedAfter(pid uint32, t time.Time) bool { return h.find(pid).started.After(t) }
 
