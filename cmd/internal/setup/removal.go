@@ -28,6 +28,8 @@ type removal struct {
 	record    moncmd.HostInfo  // empty if the monitors have none
 	foreign   []string         // the credentials of the other hosts
 	takenOver []moncmd.JobKind // by the successor or another host
+
+	smallerPools []moncmd.PoolChange
 }
 
 var osdName = regexp.MustCompile(`^(osd\.)?\d+$`)

@@ -9,17 +9,20 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/dustin/go-humanize"
 
 	"pillarbox/internal/core/moncmd"
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
 	"pillarbox/mon/member"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
+	"pillarbox/objstore/crush"
 	"pillarbox/objstore/fault"
 )
 
@@ -127,8 +130,31 @@ func (r *removal) checkRemainder(cm *objstore.Map, forced bool) error {
 		if after.Mirrored(p) {
 			needed = 2
 		}
-		if left := after.PoolDomains(p); p.Outside == nil && left < needed {
+		switch left := after.PoolDomains(p); {
+		case p.Outside != nil || left >= needed:
+		case !r.onSystemDisk(cm):
 			return fmt.Errorf("pool %s needs %d failure domains (%s), and would have %d; add the successor first, or use 'pillarbox setup --replace'", p.Name, needed, p.DomainName(), left)
+		case left == 0 || p.Coding != nil || p.Domain() != crush.OSD:
+			return fmt.Errorf("pool %s needs a successor for %s, which is on the system disk; mount the intended disk on a directory other than %s, "+
+				"and run 'pillarbox setup --disk DIR --replace %[2]s'", p.Name, nameOf(r.osds[0]), r.tables[0].dir)
+		default: // setup has raised the size for this OSD
+			r.smallerPools = append(r.smallerPools, moncmd.PoolChange{Pool: p.Name, Setting: moncmd.PoolSize, Value: strconv.Itoa(left), Force: true})
+			r.warn(fmt.Sprintf("without the OSD on the system disk, the store keeps %s of each message until you add a disk", plural.Count(left, "copy", "copies")))
+		}
+	}
+	return nil
+}
+
+// onSystemDisk reports whether a single OSD leaves, whose data is on this host's root file system.
+func (r *removal) onSystemDisk(cm *objstore.Map) bool {
+	return r.machine == "" && len(r.tables) == 1 && r.tables[0].in(cm) != nil && device(r.tables[0].dir) == device("/")
+}
+
+// shrinkPools must follow addOut, so that the replicas that remain are on the other OSDs.
+func (r *removal) shrinkPools(ctx context.Context) error {
+	for _, req := range r.smallerPools {
+		if err := change(ctx, r.cluster, monop.PoolSet, req); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -148,6 +174,9 @@ func (r *removal) checkSpace(cm *objstore.Map, st *mon.Status) error {
 		case o.In && (len(hosts) > replicas || !slices.Contains(hosts, r.osds[0].Host) || o.Host == r.osds[0].Host):
 			free += max(0, float64(o.Report.Free)-(1-st.Ratios.BackfillFull)*float64(o.Report.Total))
 		}
+	}
+	if len(r.smallerPools) > 0 { // each remaining disk has all mail
+		return nil
 	}
 	if moving > free && (r.machine == "" || len(hosts) >= replicas) { // otherwise each remaining server has all mail
 		return fmt.Errorf("%s must move, and the remaining disks can take %s; add a disk first", humanize.IBytes(uint64(moving)), humanize.IBytes(uint64(free)))
@@ -179,7 +208,13 @@ func (r *removal) addRetirement() {
 	}
 	if len(r.osds) > 0 {
 		r.add("check that all mail is available", r.checkQuorum)
+		if len(r.smallerPools) > 0 && r.osds[0].In {
+			r.addRecovery()
+		}
 		r.addOut(all)
+		if len(r.smallerPools) > 0 {
+			r.add("reduce the pools' replicas to the remaining disks", r.shrinkPools)
+		}
 		r.add("adapt the pools to the servers and disks", r.adaptLayout)
 		r.addRecovery()
 	}
@@ -208,9 +243,14 @@ func (r *removal) forget(ctx context.Context) error {
 	r.warnOfSecrets()
 	err := os.RemoveAll(filepath.Join(r.host.monDir(), datadir.MonDir))
 	for _, dir := range r.host.memberDirs() {
-		for _, name := range []string{member.ConfFile, pki.KeyFile, pki.CertFile, pki.CAFile, "last-map.json"} {
-			err = cmp.Or(err, os.RemoveAll(filepath.Join(dir, name)))
-		}
+		err = cmp.Or(err, removeCredentials(dir))
+	}
+	return err
+}
+
+func removeCredentials(dir string) (err error) {
+	for _, name := range []string{member.ConfFile, pki.KeyFile, pki.CertFile, pki.CAFile, "last-map.json"} {
+		err = cmp.Or(err, os.RemoveAll(filepath.Join(dir, name)))
 	}
 	return err
 }
