@@ -79,6 +79,7 @@ var examples = map[string][]string{
 		"pillarbox migrate --bwlimit 20MB /var/vmail /mail",
 		"pillarbox migrate --back /var/vmail /mail",
 	},
+	"pillarbox leave": {"pillarbox leave --dry-run", "pillarbox leave"},
 	"pillarbox import": {
 		"pillarbox import --dry-run /var/vmail /mail",
 		"pillarbox import /var/vmail /mail",

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/cmd/internal/setup"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/core/units"
@@ -27,17 +28,20 @@ func migrationCommand() *cli.Command {
 			"symbolic link to the copy. Its IMAP and POP3 sessions on this host are ended, and its deliveries are deferred for a moment. " +
 			"The old directory stays, as .pillarbox-old.NAME.TIME. After an interruption, repeat the command.\n\n" +
 			"A running Dovecot is asked for its users and directories, and must open the first moved account. A run without --only ends by " +
-			"saying whether the old disks can be retired, and exits with 1 while mail remains on them.",
+			"saying whether the old disks can be retired, and exits with 1 while mail remains on them. With --back, it says whether this host still needs the store, " +
+			"and refuses to move mail to a local disk while other hosts mount the store.",
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "only", Usage: "move only the account or domain at `PATH`, such as example.org/alice or '*/Maildir'"},
 			&cli.BoolFlag{Name: "back", Usage: "move the accounts from DST to SRC"},
+			&cli.BoolFlag{Name: "backup", Usage: "end with this host's backup job, unless a backup has the moved mail"},
 			&cli.BoolFlag{Name: "delete", Usage: "set aside the moved accounts whose links were removed from SRC, as .pillarbox-deleted.NAME.TIME"},
 			&cli.StringFlag{Name: "bwlimit", Usage: "copy at most `SIZE` per second, such as 20MB; examining a file counts as 4 KiB"},
 			&cli.IntFlag{Name: "workers", Value: 8, Usage: "copy `N` files in parallel"},
 			&cli.StringFlag{Name: "kick", Usage: "shell `COMMAND` that ends a user's sessions on other hosts; $1 is user@domain, and $2 the account's path"},
 			&cli.DurationFlag{Name: "settle", Value: migration.NetworkSettle, Usage: "on a shared filesystem, wait this `DURATION` before checking the old directories for late changes"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "check and count, and change nothing"},
-			&cli.BoolFlag{Name: "force", Usage: "migrate although the checks of depth, owners, space or mail server settings fail"},
+			&cli.BoolFlag{Name: "force", Usage: "migrate although the checks of depth, owners, space, other hosts or mail server settings fail"},
+			confFlag(),
 			formatFlag(),
 		},
 		Action: withOperands(runMigration),
@@ -51,6 +55,9 @@ func migrationOptions(c *cli.Context, args []string) (opt migration.Options, err
 	}
 	if opt.Delete && opt.Back {
 		return opt, usageError("--delete has no effect with --back; give one of them")
+	}
+	if c.Bool("backup") && opt.Back {
+		return opt, usageError("--backup has no effect with --back; give one of them")
 	}
 	if c.IsSet("bwlimit") {
 		if opt.Rate, err = units.ParseSize(c.String("bwlimit")); err != nil || opt.Rate < 100_000 {
@@ -73,8 +80,20 @@ func migrationOptions(c *cli.Context, args []string) (opt migration.Options, err
 		return opt, fmt.Errorf("look for a running Dovecot: %w", err)
 	}
 	if opt.Back {
+		asAdmin := admin.Selector{Path: opt.Dst, Conf: c.String("conf"), ConfGiven: confGiven(c), Log: errorLog(c)}
+		opt.OtherHosts = func(context.Context) ([]string, error) { return query(c, asAdmin, (*admin.Store).OtherMountHosts) }
 		opt.Held, err = query(c, admin.Selector{Path: opt.Dst, Log: errorLog(c)}, (*admin.Store).HeldPaths)
 		return opt, err
+	}
+	if c.Bool("backup") {
+		h, err := loadHostSettings()
+		if err != nil {
+			return opt, err
+		}
+		if defaultBackupSource(c, h).from == "" || !h.covers(opt.Dst) {
+			return opt, usageError("--backup: this host has no backup job for %s; add one with 'pillarbox setup --backup LOCATION'", opt.Dst)
+		}
+		opt.WriteBackup = setup.RunBackup
 	}
 	store := admin.Selector{Path: opt.Dst, Log: errorLog(c)}
 	opt.NeedsBackup = func(moved bool) (bool, error) {
@@ -112,11 +131,14 @@ func runMigration(c *cli.Context, args []string) error {
 		err = failure(exitFailure, "%s; fix the cause, and repeat the command", plural.Count(len(r.Failures), "account has failed", "accounts have failed"))
 	case err == nil && r.Retire == migration.Needed:
 		err = failure(exitFailure, "mail remains on the old disks; follow the listed advice, and repeat the command")
+	case err == nil && r.Unmount == migration.Needed:
+		err = failure(exitFailure, "mail remains in the store; move each listed directory with --only, or remove it, and repeat the command")
 	}
-	text := migrationText(r, opt.DryRun) + retirementText(r, opt)
-	if err == nil {
-		text += movedBackText(r, opt)
+	text := migrationText(r, opt.DryRun)
+	if r.BackedUp {
+		text += "A new backup has the moved mail.\n"
 	}
+	text += retirementText(r, opt) + movedBackText(r, opt)
 	return errors.Join(showText(c, r, text), err)
 }
 
@@ -149,17 +171,22 @@ func retirementText(r *migration.Report, opt migration.Options) string {
 	return ""
 }
 
-// movedBackText says what follows a successful move of all accounts out of the store.
+// movedBackText says what follows a move of all accounts out of the store.
 func movedBackText(r *migration.Report, opt migration.Options) string {
-	if !opt.Back || opt.DryRun || len(opt.Only) > 0 {
+	var next string
+	switch r.Unmount {
+	case migration.Needed:
+		return "The store is still needed.\n"
+	case migration.AfterRepointing:
+		next = fmt.Sprintf("Keep the store mounted until no mail server uses %s: point the servers at %s, and repeat the command.", opt.Dst, opt.Src)
+	case migration.Unchecked:
+		next = fmt.Sprintf("Check yourself that the servers in the notes no longer use %s, and run 'pillarbox leave --force'.", opt.Dst)
+	case migration.Retirable:
+		next = fmt.Sprintf("No Postfix, Exim or running Dovecot of this host uses %s, so you can run 'pillarbox leave'.", opt.Dst)
+	default:
 		return ""
 	}
-	text := fmt.Sprintf("Keep the store mounted until no mail server uses %s: point the servers at %s, and repeat the command. "+
-		"The trash, S3 buckets and the directories in the notes stay in the store.", opt.Dst, opt.Src)
-	if len(r.Remaining) > 0 {
-		return terminal.Escape(fmt.Sprintf("Some mail is not in %s; follow the listed advice. %s", opt.Src, text)) + "\n"
-	}
-	return terminal.Escape("Every account has moved back. "+text) + "\n"
+	return terminal.Escape("Every account has moved back. "+next) + "\nThe trash, S3 buckets and the directories in the notes stay in the store.\n"
 }
 
 func migrationText(r *migration.Report, dryRun bool) (text string) {

@@ -8,6 +8,12 @@ remove | 0) ;;
 *) exit 0 ;;
 esac
 
+# Frees the mail servers if the mail has left the store. Otherwise they stay stopped, so that no mail bounces.
+if [ -d /run/systemd/system ] && ! pillarbox leave --uninstall && systemctl --quiet is-active pillarbox-mount.service; then
+	echo "pillarbox: correct this, or stop the mail servers and pillarbox-mount yourself; then remove the package again" >&2
+	exit 1
+fi
+
 # Ansible leaves compiled plugins there when root runs the playbooks.
 rm -rf /usr/share/pillarbox/ansible/filter_plugins/__pycache__
 

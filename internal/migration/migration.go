@@ -7,7 +7,7 @@
 //
 // A run concludes the interrupted switches, checks the site, follows the old side's renames and
 // deletions, moves the accounts and then the directories that they link to, and finally judges
-// whether the old disks are still needed (retire.go).
+// whether the old disks are still needed (retire.go), or after a move back the store (back.go).
 package migration
 
 import (
@@ -60,6 +60,11 @@ type Options struct {
 	NeedsBackup func(moved bool) (bool, error)
 	// ReadBackup fails if a restore cannot read the newest backup. It may be nil.
 	ReadBackup func(context.Context) error
+	// WriteBackup is called at the end of a run if NeedsBackup says so. It may be nil.
+	WriteBackup func(context.Context) error
+	// OtherHosts returns the other hosts that mount the store, including those that are down. Only a move back
+	// from a cluster needs it.
+	OtherHosts func(context.Context) ([]string, error)
 }
 
 // Report is the result of Run.
@@ -78,6 +83,8 @@ type Report struct {
 	Remaining []string `json:"remaining,omitempty"` // on the old disks, each with its remedy
 	OldPaths  []string `json:"old_paths,omitempty"` // settings of mail servers that must still be changed
 	Retire    Verdict  `json:"retire,omitempty"`
+	Unmount   Verdict  `json:"unmount,omitempty"` // whether this host can do without the store after a move back
+	BackedUp  bool     `json:"backed_up,omitempty"`
 }
 
 type migration struct {
@@ -119,7 +126,7 @@ func Run(ctx context.Context, opt Options) (_ *Report, err error) {
 		return &m.report, err
 	}
 	err = m.run(ctx)
-	m.judgeBackups(ctx)
+	err = errors.Join(err, m.judgeBackups(ctx, err == nil))
 	return &m.report, errors.Join(err, m.saveHistory())
 }
 
@@ -131,7 +138,7 @@ func (m *migration) run(ctx context.Context) error {
 	for _, step := range steps {
 		err := step(ctx)
 		if err := cmp.Or(m.records.checkMounts(), err); err != nil { // an empty mount point causes other errors, or none
-			m.report.Retire = ""
+			m.report.Retire, m.report.Unmount = "", ""
 			return err
 		}
 	}

@@ -13,10 +13,10 @@ import (
 	"pillarbox/internal/program"
 )
 
-// Verdict says whether the old disks can be retired.
+// Verdict says whether the side that the accounts have left can be retired.
 type Verdict string
 
-// The verdicts. There is none after a dry run, a run with Only or a move back.
+// The verdicts. There is none after a dry run or a run with Only.
 const (
 	// Needed means that the report has failures, or lists what remains on the old disks.
 	Needed Verdict = "no"
@@ -26,6 +26,8 @@ const (
 	AfterBackup Verdict = "after-backup"
 	// Retirable means that a backup has it too, or that the admin has turned the check of backups off.
 	Retirable Verdict = "yes"
+	// Unchecked means that all mail has moved back, but that a mail server could not be examined.
+	Unchecked Verdict = "unknown"
 )
 
 // altAdvice does not use "doveadm altmove -r", with which Dovecot 2.3.19 leaves mdbox files in ALT storage.
@@ -45,8 +47,11 @@ func (m *migration) unsure(text string) {
 
 // judge finds what still needs the old side, beyond the links that followLinks has listed.
 func (m *migration) judge(ctx context.Context) error {
-	if m.Back || len(m.only) > 0 {
+	if len(m.only) > 0 {
 		return nil
+	}
+	if m.Back {
+		return m.judgeBack(ctx)
 	}
 	found, err := m.judgeSource(ctx)
 	asked, former, current := false, m.history.Places, newCurrentDirs(m.history.Places)
@@ -59,9 +64,9 @@ func (m *migration) judge(ctx context.Context) error {
 		m.unsure("no running Dovecot on this host serves this mail, so check yourself for indexes, attachments and public folders outside " + m.source)
 	}
 	if base := m.local.settings.VirtualBase(); base != "" {
-		if _, isOld := m.counterpart(resolve(base)); isOld {
-			m.list(&m.report.OldPaths, "Postfix: virtual_mailbox_base = "+base)
-		}
+		old := newOldPaths(Postfix, m.local.settings.Files(), m.inSource)
+		old.check("virtual_mailbox_base", base)
+		m.listOldPaths(old)
 	}
 	switch r := &m.report; {
 	case m.DryRun:
@@ -75,6 +80,17 @@ func (m *migration) judge(ctx context.Context) error {
 	return err
 }
 
+func (m *migration) inSource(dir string) bool {
+	_, ok := m.counterpart(resolve(dir))
+	return ok
+}
+
+func (m *migration) listOldPaths(old *oldPaths) {
+	for _, line := range old.lines() {
+		m.list(&m.report.OldPaths, line)
+	}
+}
+
 // expectMove precedes each switch. It makes health warn during the run, and lets the next run make up for a crash.
 func (m *migration) expectMove() error {
 	if m.NeedsBackup == nil || m.history.Moving {
@@ -86,27 +102,36 @@ func (m *migration) expectMove() error {
 }
 
 // judgeBackups ends every run, because a backup that began during the run may lack accounts.
-func (m *migration) judgeBackups(ctx context.Context) {
+func (m *migration) judgeBackups(ctx context.Context, finished bool) (writeErr error) {
 	if m.NeedsBackup == nil || m.DryRun {
-		return
+		return nil
 	}
-	needed, err := m.NeedsBackup(m.history.Moving)
+	moved := m.history.Moving
+	needed, err := m.NeedsBackup(moved)
 	if err != nil {
 		m.notice("cannot tell whether a backup has the moved mail, and health may not warn: " + err.Error())
 	} else if m.history.Moving {
 		m.history.Moving, m.history.changed = false, true
 	}
-	if m.report.Retire == Retirable && (needed || err != nil) {
+	if m.WriteBackup != nil && finished && (needed || moved) {
+		m.Progress("writing a backup", 0, 0)
+		if writeErr = m.WriteBackup(ctx); writeErr == nil && err == nil {
+			needed, err = m.NeedsBackup(false)
+			m.report.BackedUp = !needed && err == nil
+		}
+	}
+	if m.report.Retire == Retirable && (writeErr != nil || needed || err != nil) {
 		m.report.Retire = AfterBackup
 	}
 	if m.report.Retire != Retirable || m.ReadBackup == nil {
-		return
+		return writeErr
 	}
 	m.Progress("reading the newest backup", 0, 0)
 	if err := m.ReadBackup(ctx); err != nil {
 		m.notice("a restore cannot read the newest backup: " + err.Error())
 		m.report.Retire = AfterBackup
 	}
+	return nil
 }
 
 // findings are what the source shows without a mail server.
@@ -143,6 +168,7 @@ func (m *migration) judgeSource(ctx context.Context) (found findings, err error)
 func (m *migration) judgeServer(ctx context.Context, s *server, found findings, current currentDirs) bool {
 	j := &pathJudge{migration: m, findings: found, current: current}
 	j.settled = slices.Clone(found.settled)
+	j.old = newOldPaths(Dovecot, s.Settings.Files(), func(dir string) bool { return passesThrough(dir, m.source) || m.inSource(dir) })
 	for _, p := range s.Settings.Directories() {
 		j.judge(p, "")
 		j.judgeOrigin(ctx, p)
@@ -168,6 +194,8 @@ func (m *migration) judgeServer(ctx context.Context, s *server, found findings, 
 		m.unsure(fmt.Sprintf("%v cannot list its users, so some may have mail elsewhere: %v", s, listErr))
 	}
 	if j.serves {
+		j.old.checkSettings(s.Settings)
+		m.listOldPaths(j.old)
 		m.history.addPlaces(j.places)
 		for _, text := range j.remaining {
 			m.remains(text)
@@ -184,8 +212,9 @@ type pathJudge struct {
 	remaining []string
 	places    []place
 	current   currentDirs
+	old       *oldPaths
 
-	oldKinds, stayingKinds []dovecot.Kind // of which the report has an example
+	stayingKinds []dovecot.Kind // of which the report has an example
 }
 
 // judge takes a path of a user, or of the settings for "".
@@ -201,10 +230,8 @@ func (j *pathJudge) judge(p dovecot.Path, user string) {
 	case mountpoint.Within(dir, j.Store.Point) && !j.passesOldSide(p.Fixed()):
 		j.serves = true
 	case inSource || aboveSource || mountpoint.Within(dir, j.Store.Point):
-		if j.serves = true; !slices.Contains(j.oldKinds, p.Kind) { // one example of each kind
-			j.oldKinds = append(j.oldKinds, p.Kind)
-			j.list(&j.report.OldPaths, fmt.Sprintf("Dovecot: %s has %s", subject, p.Path))
-		}
+		j.serves = true
+		j.old.add(subject, p.Path)
 		if inSource && !j.DryRun && !j.isSettled(dir) && !exists(counterpart) && hasFiles(dir) {
 			j.remain(p, subject, dir, user)
 		}

@@ -28,3 +28,22 @@ func TestOldDisksWaitForABackup(t *testing.T) {
 	o.ReadBackup = func(context.Context) error { return os.ErrNotExist }
 	want("after the loss of the backup", AfterBackup)
 }
+
+func TestRunEndsWithABackup(t *testing.T) {
+	o, needed := newSite(t), false
+	o.NeedsBackup = func(moved bool) (bool, error) {
+		needed = needed || moved
+		return needed, nil
+	}
+	o = withDovecot(t, o, o.Dst, "", "")
+	o.WriteBackup = func(context.Context) error { return os.ErrPermission }
+	if r, err := Run(t.Context(), o); err == nil || r.BackedUp || r.Retire != AfterBackup {
+		t.Errorf("after a failed backup: %+v, %v", r, err)
+	}
+	o.WriteBackup = func(context.Context) error { needed = false; return nil }
+	for _, want := range []bool{true, false} {
+		if r := run(t, o); r.BackedUp != want || r.Retire != Retirable {
+			t.Errorf("%+v; want a backup: %v", r, want)
+		}
+	}
+}

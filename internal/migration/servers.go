@@ -27,7 +27,7 @@ func (m *migration) findServers(ctx context.Context) {
 		if s.Settings != nil {
 			m.servers = append(m.servers, s)
 			m.findShared(s)
-		} else if m.hasMountOfSource(s) {
+		} else if hasMountOf(running, m.source) {
 			m.unsure(fmt.Sprintf("%v was not asked for its users and directories: %v", s, s.Err))
 		} else {
 			continue
@@ -51,15 +51,15 @@ func (m *migration) findShared(s *server) {
 	}
 }
 
-// hasMountOfSource reports whether a server has the source, or a directory near it, mounted somewhere.
-func (m *migration) hasMountOfSource(s *server) bool {
+// hasMountOf reports whether a server has a directory, or one above it, mounted somewhere.
+func hasMountOf(s *dovecot.Server, top string) bool {
 	mounts, _ := mountpoint.Table(s.PID) // it may have ended
-	for dir := m.source; dir != "/"; dir = filepath.Dir(dir) {
+	for dir := top; dir != "/"; dir = filepath.Dir(dir) {
 		if slices.ContainsFunc(mounts, func(e mountpoint.Entry) bool { return s.SeesAt(dir, e.Point) }) {
 			return true
 		}
 	}
-	return s.Sees(m.source)
+	return s.Sees(top)
 }
 
 func (m *migration) servesSource(ctx context.Context, s *server) bool {

@@ -95,9 +95,6 @@ func (m *migration) layoutAdvice() string {
 // survey counts what is left to move, and fails the accounts that must stay.
 func (m *migration) survey(ctx context.Context) error {
 	r := &m.report
-	if m.Kick == "" && m.otherHostsMayUse(m.source) {
-		m.notice("if other hosts serve this mail, end their sessions with --kick")
-	}
 	err := m.walk(func(n node) (err error) {
 		switch n.kind {
 		case domainNode:
@@ -119,6 +116,11 @@ func (m *migration) survey(ctx context.Context) error {
 		}
 		return m.note(ctx, n.rel, err)
 	})
+	if m.Back && m.Store.Cluster {
+		m.checkOtherHosts(ctx)
+	} else if m.Kick == "" && m.otherHostsMayUse(m.source) {
+		m.notice("if other hosts serve this mail, end their sessions with --kick")
+	}
 	if err := mailimport.CheckSpace(m.target, r.Bytes); err != nil {
 		r.Obstacles = append(r.Obstacles, err.Error())
 	}

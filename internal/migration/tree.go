@@ -156,13 +156,15 @@ func (t *tree) classify(rel string, info fs.FileInfo) nodeKind {
 		return skippedNode
 	case t.isAboveHomes(rel):
 		return domainNode
-	case t.back && !linksTo(t.to(rel), t.from(rel)) && !t.only[rel] && !holdsMail(t.from(rel)):
+	case t.back && !linksTo(t.to(rel), t.from(rel)) && !t.only[rel] && !t.isMail(rel):
 		return skippedNode // it may be part of a bucket
 	}
 	return accountNode
 }
 
 func holdsMail(dir string) bool { return mailimport.HoldsMail(dir) || mailimport.IsFolderTree(dir) }
+
+func (t *tree) isMail(rel string) bool { return t.isSharedDir(rel) || holdsMail(t.from(rel)) }
 
 func (t *tree) isSharedDir(rel string) bool { return t.shared[resolve(t.from(rel))] }
 

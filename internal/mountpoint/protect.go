@@ -2,6 +2,7 @@ package mountpoint
 
 import (
 	"errors"
+	"os"
 
 	"golang.org/x/sys/unix"
 )
@@ -13,6 +14,12 @@ const immutableFlag = 0x10
 func Protect(point string) error {
 	_, err := setImmutable(point, true)
 	return err
+}
+
+// Remove removes an empty mount point, even an immutable one.
+func Remove(point string) error {
+	_, _ = setImmutable(point, false) // not every file system has the flag, and the removal fails if it stays
+	return os.Remove(point)
 }
 
 func setImmutable(point string, on bool) (was bool, _ error) {

@@ -54,6 +54,7 @@ func (m *mailService) followTwoServers() {
 	m.awaitMail("s1")
 	w.follow("1. Set up the first server", "2. Add the other machines")
 	m.mail.deliverDuring(m.active, func() { w.follow("3. Move the mail", "4. Prepare the mail servers for outages") })
+	w.follow("How you know that it worked")
 	w.finish()
 
 	m.active.run("pillarbox migrate /var/vmail /mail | grep 'can be retired'; rm -r /var/vmail")

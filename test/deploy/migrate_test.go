@@ -6,7 +6,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-// TestWalkthroughMigrate moves a working mail server into a store and out again, while mail arrives.
+// TestWalkthroughMigrate moves a working mail server into a store while mail arrives. The server then loses its package, gets it back, and leaves.
 func TestWalkthroughMigrate(t *testing.T) {
 	harness.Long(t)
 	h, mail := bootServer(t), &ledger{}
@@ -25,6 +25,15 @@ func TestWalkthroughMigrate(t *testing.T) {
 	w.follow("How you know that it worked")
 	h.run("find /var/vmail -mindepth 1 -delete")
 	mail.check(h)
-	mail.deliverDuring(h, func() { w.follow("Leave Pillarbox") })
 	w.finish()
+
+	h.purgeTooEarly()
+	h.run("cp " + settingsFile + ".saved " + settingsFile + "; timeout 600 pillarbox setup --mount /mail; systemctl restart postfix dovecot")
+	mail.deliverDuring(h, func() {
+		h.run(moveBack + ` --settle 1s; sed -i 's|/mail\b|/var/vmail|' /etc/postfix/main.cf /etc/dovecot/local.conf; systemctl reload postfix dovecot
+			pillarbox leave; pillarbox leave`)
+	})
+	h.run("timeout 600 pillarbox setup --mount /mail; test -L /mail/example.org/u0; dpkg --purge pillarbox")
+	h.expectNoTrace()
+	mail.check(h)
 }

@@ -49,6 +49,7 @@ var (
 		printedTime.String(), `\d{4}-\d\d-\d\d [\d:]{8}`, `\d{8}T\d{6}Z\.\d+`, // times
 		`\b(\d+m)?[\d.]+ ?(m?s|([KMGT]i)?B)\b`, `at \d+:|\d+ bytes`, // durations and sizes
 		`\d+\.V\w+M\d+`, `\b[0-9a-f]{8,}(-[0-9a-f]+)*\b`, `@if\d+ +`, `\.M\d+P\d+`, `epoch \d+`, `chunk \d\S+`, // IDs
+		`main\.cf:\d+`, // postconf adds settings in any order
 		`namespaces: \d+`, `HEALTH_OK|HEALTH_WARN, only because data is moving`,
 	}, "|"))
 )

@@ -70,7 +70,7 @@ func TestMigrateSaysWhenToRetire(t *testing.T) {
 	}
 
 	must(t, 0, "rsync", "-a", "--remove-source-files", alt+"/", s.mail+"/example.org/c/a/u17/dbox/")
-	wantOutput(t, false, "old path: Dovecot: the home", migrate...)
+	wantOutput(t, false, "old path: Dovecot: "+old.base+"/users:2 has "+src+"/example.org/d/a/u18\n", migrate...)
 	ok(t, "stopping Dovecot", d.master.stop(t))
 	d = start(s.mail, "")
 	wantOutput(t, false, "until a backup has the moved mail", migrate...)

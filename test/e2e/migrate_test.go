@@ -80,6 +80,9 @@ func migrateUnderLoad(t *testing.T, store trashSite, old *site, src string) {
 			settle = "--settle=2s" // as long as mountLikeNFS caches a name
 		}
 		args := []string{"migrate", settle, fmt.Sprint("--back=", round%2 == 1), src, store.mail}
+		if store.conf != "" {
+			args = append(args, "--conf="+store.conf)
+		}
 		works()
 		// The hook's second call finds the account closed.
 		wantOutput(t, true, "", append(args, "--only=example.org/a", fmt.Sprintf("--kick=mkdir %s/killed%d || kill -9 $PPID", old.base, round))...)

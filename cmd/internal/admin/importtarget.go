@@ -1,17 +1,20 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/monop"
 	"pillarbox/internal/mountpoint"
+	"pillarbox/mon"
 )
 
 // ImportTarget describes the store that holds a directory, which need not exist yet.
@@ -37,6 +40,22 @@ func (s *Store) HeldPaths(ctx context.Context) (paths []string, _ error) {
 		paths = append(paths, h.Path)
 	}
 	return paths, err
+}
+
+// OtherMountHosts implements migration.Options.OtherHosts.
+func (s *Store) OtherMountHosts(ctx context.Context) (hosts []string, _ error) {
+	self, err := os.Hostname()
+	if err != nil {
+		return nil, err
+	}
+	clients, err := monop.ClientList.Call(ctx, s.Command, moncmd.None{})
+	for _, c := range clients {
+		if isMount := c.Kind == mon.MountClient || c.Kind == mon.UnknownClient; isMount && !c.Revoked && c.Host != self {
+			hosts = append(hosts, cmp.Or(c.Host, c.Addr))
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts), err
 }
 
 // HasBackup reports whether the store has any complete backup.

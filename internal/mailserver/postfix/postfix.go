@@ -78,3 +78,11 @@ func DefersOutages(ctx context.Context, filter string) (bool, error) {
 	}
 	return true, nil
 }
+
+// Files returns main.cf and master.cf.
+func (p Settings) Files() []string {
+	if p == nil {
+		return nil
+	}
+	return []string{p["config_directory"] + "/main.cf", p["config_directory"] + "/master.cf"}
+}
