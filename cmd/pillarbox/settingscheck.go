@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"io"
 
@@ -61,7 +62,7 @@ func checkValues(c *cli.Context, table settingsTable, file, instance string) err
 		args = append(args, "--instance", instance)
 	}
 	app := &cli.App{Commands: []*cli.Command{withSettings(table.name, cmd)}, ErrWriter: io.Discard, ExitErrHandler: func(*cli.Context, error) {}}
-	err := app.RunContext(c.Context, args)
+	err := app.RunContext(context.WithValue(c.Context, checkOnlyKey{}, true), args)
 	if _, inLine := errors.AsType[*settings.LineError](err); inLine {
 		return err
 	}

@@ -43,8 +43,7 @@ func reviewTime(c *cli.Context, flag, value string) error {
 		return warn(c.App.ErrWriter, fmt.Sprintf("%s %s means 00:00, the start of that day; to include the whole day, write %[1]s '%[3]s 23:59:59'",
 			name, value, t.Format(time.DateOnly)))
 	case units.MayMeanMonths(value) && c.Command.Name == "purge":
-		// Every purge needs --yes, so that flag does not confirm the unit.
-		return warnAndAsk(c, notMonths(name, value, now.Sub(t)), c.Bool("yes") && !c.Bool("dry-run"))
+		return requireClearUnit(name, value)
 	case units.MayMeanMonths(value):
 		return warn(c.App.ErrWriter, notMonths(name, value, now.Sub(t)))
 	case attended(c):

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -105,7 +106,7 @@ func reviewFlag(c *cli.Context, f *cli.StringFlag, value string) error {
 	}
 	switch {
 	case slices.Contains(longFlags, f.Name):
-		return confirmLong(c, "--"+f.Name, value)
+		return reviewLong(c, f.Name, value, func(clear string) error { return c.Set(f.Name, clear) })
 	case slices.Contains([]string{"since", "until", "at", "versions-at"}, f.Name):
 		return reviewTime(c, f.Name, value)
 	case f.Name == "o":
@@ -124,10 +125,41 @@ func reviewOptions(c *cli.Context, list string) error {
 		if key := optionKey(item); slices.Contains(longFlags, key) && !seen[key] {
 			seen[key] = true
 			_, value, _ := strings.Cut(item, "=")
-			if err := confirmLong(c, key, value); err != nil {
+			override := func(clear string) error { return c.Set("o", c.String("o")+","+key+"="+clear) }
+			if err := reviewLong(c, key, value, override); err != nil {
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+// reviewLong is reviewFlag for one of longFlags. A service must not fail on a retention that an
+// earlier release has accepted, so it calls replace with the reading that deletes less.
+func reviewLong(c *cli.Context, flag, value string, replace func(string) error) error {
+	name := "--" + flag
+	_, valid := units.ParseRetention(value)
+	switch months, minutes, ambiguous := units.Readings(value); {
+	case !valid || !ambiguous || flag == "pack-after": // packing deletes nothing
+		return confirmLong(c, name, value)
+	case startsService(c):
+		return cmp.Or(replace(months), warn(c.App.ErrWriter, fmt.Sprintf("%s %s is ambiguous, and is taken as months; write %s for months or %s for minutes", name, value, months, minutes)))
+	}
+	return requireClearUnit(name, value)
+}
+
+// checkOnlyKey marks the context of a command that only parses its settings.
+type checkOnlyKey struct{}
+
+// startsService reports whether a unit or fstab may have given the command line.
+func startsService(c *cli.Context) bool {
+	return c.Context.Value(checkOnlyKey{}) == nil && (c.IsSet("settings") || slices.Contains([]string{"up", "mount", "ship"}, c.Command.Name))
+}
+
+// requireClearUnit refuses minutes that look like months, in a value that decides which data is deleted.
+func requireClearUnit(name, value string) error {
+	if months, minutes, ambiguous := units.Readings(value); ambiguous {
+		return usageError("%s %s is ambiguous; write %s for months or %s for minutes", name, value, months, minutes)
 	}
 	return nil
 }
@@ -160,8 +192,8 @@ func confirmLong(c *cli.Context, name, value string) error {
 
 // notMonths returns the warning for a value that satisfies units.MayMeanMonths.
 func notMonths(name, value string, d time.Duration) string {
-	number := strings.TrimSpace(value[:strings.LastIndex(value, "m")])
-	return fmt.Sprintf("%s %s means %s, not months; write %smo for months or %[4]smin for minutes", name, value, units.Words(d), number)
+	months, minutes, _ := units.Readings(value)
+	return fmt.Sprintf("%s %s means %s, not months; write %s for months or %s for minutes", name, value, units.Words(d), months, minutes)
 }
 
 // askOrWarn prints any warnings. On a terminal and without --yes, it also asks whether to continue.

@@ -4,6 +4,9 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/urfave/cli/v2"
 )
 
 func TestTypedValues(t *testing.T) {
@@ -19,8 +22,11 @@ func TestTypedValues(t *testing.T) {
 		code           int
 		stdout, stderr string
 	}{
-		{"trash set --yes PATH 6m", exitOK, "6m", "not months"},
-		{"trash set PATH 6min", exitOK, "6m", ""},
+		{"trash set --yes PATH 6m", exitUsage, "", "write 6mo for months or 6min for minutes"},
+		{"hold set --keep 6m15d PATH", exitUsage, "", "write 6mo15d for months"},
+		{"backup --retention 6m PATH", exitUsage, "", "ambiguous"},
+		{"backup prune --from PATH --key-file PATH --retention 1y6m", exitUsage, "", "ambiguous"},
+		{"trash set --yes PATH 6min", exitOK, "6m", ""},
 		{"trash set PATH 2w", exitOK, "14d", ""},
 		{"trash set PATH 6mo", exitOK, "183d", ""},
 		{"trash set PATH unlimited", exitOK, "36500d", ""},
@@ -31,7 +37,7 @@ func TestTypedValues(t *testing.T) {
 		{"tier set PATH OFF", exitOK, "off", ""},
 		{"tier set PATH data 6m", exitOK, "6m", "not months"},
 		{"backup max-age --data " + data + " 1m", exitOK, "1m", "not months"},
-		{"trash purge --yes --until 1m PATH", exitOK, "purged", "write 1mo for months"},
+		{"trash purge --yes --until 1m PATH", exitUsage, "", "write 1mo for months"},
 		{"trash purge --yes --until 1min PATH", exitOK, "purged", ""},
 		{"trash ls --since 2020-03-01 --until 2020-03-01 PATH", exitOK, "", "--until '2020-03-01 23:59:59'"},
 		{"trash ls --since today --until 23:59 PATH", exitOK, "", ""},
@@ -59,5 +65,31 @@ func TestShipOff(t *testing.T) {
 				t.Errorf("%s with pool %s selects %q, want %q", option, pool, opt.Ship.Pool, want)
 			}
 		}
+	}
+}
+
+func TestAmbiguousRetentionInSettings(t *testing.T) {
+	for _, text := range []string{"[backup]\nretention = '6m'", "[ship]\nretention = '6m15d'", "[mount]\noptions = 'retention=6m'\nmountpoint = '/mnt'"} {
+		if got := outputOf(t, exitUsage, "settings check "+settingsFile(t, text)); !strings.Contains(got, ":2: --retention 6m") {
+			t.Errorf("%q: %s", text, got)
+		}
+	}
+	const halfYear = 183 * 24 * time.Hour
+	runWithSettings(t, "backup", backupCommand(), "[backup]\nretention = '6m'\nto = '/to'\nkey-file = '/keys'", "", func(c *cli.Context) error {
+		opt, err := parseBackup(c)
+		if opt.Retention != halfYear {
+			t.Errorf("backups are kept for %v", opt.Retention)
+		}
+		return err
+	})
+	for _, line := range []string{"retention = '6m'", "options = 'retention=6m'"} {
+		text := "[mount]\nmountpoint = '/mnt'\ndata = '/data'\nkey-file = '/keys'\npool = ['a=/a']\n" + line
+		runWithSettings(t, mountTable, mountCommand(), text, "", func(c *cli.Context) error {
+			opt, err := parseUp(c, allMountOptions())
+			if err == nil && *opt.Ship.Retention != halfYear {
+				t.Errorf("%s: history is kept for %v", line, *opt.Ship.Retention)
+			}
+			return err
+		})
 	}
 }

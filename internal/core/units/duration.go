@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,7 +17,7 @@ const (
 
 var (
 	durationTerm = regexp.MustCompile(`^(\d+(?:\.\d+)?) *([a-zA-Z]+) *`)
-	bareMinutes  = regexp.MustCompile(`^\+?([\d.]+ *[yY][a-z]* *)?[\d.]+ *m( +(?i:ago))?$`)
+	anyTerm      = regexp.MustCompile(`([\d.]+) *(\pL+)`)
 )
 
 // ParseDuration parses a Go duration, or one such as 2w, 6mo, 30D, 1d12h or "7 years".
@@ -92,8 +93,34 @@ func ParseRetention(text string) (time.Duration, bool) {
 	return d, ok
 }
 
-// MayMeanMonths reports whether text has minutes that look like months, as in 6m or 1y6m.
-func MayMeanMonths(text string) bool { return bareMinutes.MatchString(strings.TrimSpace(text)) }
+// Readings spells out both meanings of a duration or an age whose m may stand for months, as in
+// 6m, 1y6m or 6m15d. An m after hours or before seconds means minutes, and so does one with
+// a number above 100 years' worth of months.
+func Readings(text string) (months, minutes string, ambiguous bool) {
+	terms := anyTerm.FindAllStringSubmatchIndex(text, -1)
+	unit := func(i int) string {
+		if i < 0 || i >= len(terms) {
+			return ""
+		}
+		return text[terms[i][4]:terms[i][5]]
+	}
+	months, minutes = text, text
+	for i, term := range slices.Backward(terms) {
+		n, err := strconv.ParseFloat(text[term[2]:term[3]], 64)
+		likeMonths := unit(i) == "m" && err == nil && n <= 100*12
+		if likeMonths && unitLength(unit(i-1)) != time.Hour && unitLength(unit(i+1)) != time.Second {
+			start, end, number := term[0], term[1], strconv.FormatFloat(n, 'f', -1, 64)
+			months, minutes = months[:start]+number+"mo"+months[end:], minutes[:start]+number+"min"+minutes[end:]
+		}
+	}
+	return strings.TrimLeft(months, " +"), strings.TrimLeft(minutes, " +"), months != text
+}
+
+// MayMeanMonths reports whether text is ambiguous; see Readings.
+func MayMeanMonths(text string) bool {
+	_, _, ambiguous := Readings(text)
+	return ambiguous
+}
 
 // Words prints a duration as in "1 day 12 hours".
 func Words(d time.Duration) string {

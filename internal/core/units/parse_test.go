@@ -86,3 +86,23 @@ func FuzzParseCount(f *testing.F) {
 		}
 	})
 }
+
+func TestReadings(t *testing.T) {
+	for text, want := range map[string]string{
+		"6m": "6mo", "+6m": "6mo", ".5m": "0.5mo", "6 m ago": "6mo ago", "1y6m": "1y6mo", "6m15d": "6mo15d", "2w 6m": "2w 6mo", "6m12h": "6mo12h",
+		"6min": "", "6mo": "", "6ms": "", "1h30m": "", "6m0s": "", "720h0m0s": "", "10080m": "", "9:30 pm": "", "1 Mar": "",
+	} {
+		if months, _, ambiguous := Readings(text); ambiguous != (want != "") || ambiguous && months != want {
+			t.Errorf("%q: got %q, ambiguous %v; want %q", text, months, ambiguous, want)
+		}
+	}
+}
+
+func FuzzReadings(f *testing.F) {
+	f.Add("1y 6m15d")
+	f.Fuzz(func(t *testing.T, text string) {
+		if months, minutes, _ := Readings(text); MayMeanMonths(months) || MayMeanMonths(minutes) {
+			t.Errorf("%q: %q or %q is still ambiguous", text, months, minutes)
+		}
+	})
+}
