@@ -32,6 +32,7 @@ type (
 	Status          = status.Status
 	HealthCheck     = status.HealthCheck
 	OSDStatus       = status.OSDStatus
+	NearQuota       = status.NearQuota
 	TrashReport     = status.TrashReport
 	S3User          = s3users.S3User
 	S3Index         = s3users.S3Index

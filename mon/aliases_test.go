@@ -125,6 +125,7 @@ var (
 		BadChunks      []objstore.ChunkID
 		HighVolume     objstore.VolumeID
 		HighInode      objstore.Ino
+		NearQuotas     []NearQuota
 	}{})
 	_ = ScrubReport(struct {
 		Ended       time.Time
@@ -151,25 +152,26 @@ var (
 		Note  string
 	}{})
 	_ = Status(struct {
-		FSID      string
-		Epoch     uint64
-		Health    string
-		Checks    []HealthCheck
-		Mons      []objstore.MonInfo
-		Away      []string
-		OSDs      []OSDStatus
-		Pools     []objstore.Pool
-		Rules     []objstore.PoolRule
-		Flags     []string
-		Ratios    objstore.Ratios
-		Total     uint64
-		Free      uint64
-		Backup    *BackupStatus
-		Shipping  *ShippingStatus
-		Site      *SiteStatus
-		Pending   []objstore.Shortening
-		Stop      *StopReservation
-		Uncovered *int64
+		FSID       string
+		Epoch      uint64
+		Health     string
+		Checks     []HealthCheck
+		Mons       []objstore.MonInfo
+		Away       []string
+		OSDs       []OSDStatus
+		Pools      []objstore.Pool
+		Rules      []objstore.PoolRule
+		Flags      []string
+		Ratios     objstore.Ratios
+		Total      uint64
+		Free       uint64
+		Backup     *BackupStatus
+		Shipping   *ShippingStatus
+		Site       *SiteStatus
+		Pending    []objstore.Shortening
+		Stop       *StopReservation
+		NearQuotas []NearQuota
+		Uncovered  *int64
 
 		BackgroundRatio float64
 	}{})
@@ -240,6 +242,7 @@ var (
 		Connected   bool
 		JoinEpoch   uint64
 		Revoked     bool
+		Run         string
 	}{})
 	_ = Credential(struct {
 		Name      string

@@ -258,7 +258,7 @@ func (m *Monitor) judge(ctx context.Context, j *failure.Judge) error {
 		return m.adopt(ctx, newest)
 	}
 	downFor := m.down.Observe(time.Now(), cm)
-	v := j.Decide(time.Now(), cm, there, func(osd int) bool { return downFor[osd] > m.outAfter })
+	v := j.Decide(time.Now(), cm, there, overdueOSDs(ctx, m, downFor))
 	if v == nil {
 		return errors.Join(settleHolders(ctx, m, cm, rev, there), m.splitNext(ctx, cm, there))
 	}

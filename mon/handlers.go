@@ -102,6 +102,8 @@ var handlers = []handler{
 	handle(moncmd.OSDOKToStop, (*Monitor).cmdOKToStop),
 	handle(moncmd.StopReserve, reserveStop),
 	handle(moncmd.StopRelease, releaseStop),
+	handle(moncmd.HostReboot, reserveReboot),
+	handle(moncmd.QuotaWarn, setQuotaWarnings),
 	editMap(moncmd.OSDIn, markIn(true)),
 	editMap(moncmd.OSDOut, markIn(false)),
 	handle(moncmd.OSDDown, (*Monitor).cmdOSDDown),

@@ -63,7 +63,8 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 	NoteSession(st, session)
 	st.Pending = cm.Shortenings
 	m.NoteBackups(ctx, st)
-	if err := errors.Join(noteReservation(ctx, m, st), noteOldReports(ctx, m, st), m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
+	m.NoteQuotas(ctx, st)
+	if err := errors.Join(noteOldReports(ctx, m, st), m.noteUncheckedBackups(ctx, st), m.noteShipping(ctx, st), m.noteCoverage(ctx, st, cm)); err != nil {
 		return nil, err
 	}
 	if few := poolsWithFewPGs(cm); len(few) > 0 {
@@ -71,6 +72,13 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 		if down, outdated, err := m.unreadyDaemons(ctx, there); err != nil || len(down)+len(outdated) == 0 {
 			status.Note(st, healthcode.PoolTooFewPGs, plural.Word(len(few), "%d pool has too few placement groups", "%d pools have too few placement groups"), few)
 		}
+	}
+	mountsDown, err := noteMounts(ctx, m, st, cm)
+	if err != nil {
+		return nil, err
+	}
+	if err := noteStop(ctx, m, st, cm, mountsDown); err != nil {
+		return nil, err
 	}
 	return st, nil
 }

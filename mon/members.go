@@ -169,7 +169,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 		p.announced = true
 		m.log.Info("in the quorum", "name", info.Name)
 	}
-	say := strings.Join(append([]string{info.Addr, featureS3Index, featureRevocation, featureBackupAge, fmt.Sprint(runWord, m.started.UnixNano())}, m.formatWords()...), " ") + m.files.announcement()
+	say := strings.Join(append([]string{info.Addr, featureS3Index, featureRevocation, featureBackupAge, featureReboot, fmt.Sprint(runWord, m.started.UnixNano())}, m.formatWords()...), " ") + m.files.announcement()
 	if why := m.unrenewed.Load(); why != nil && *why != "" {
 		say += "\n" + *why
 	}

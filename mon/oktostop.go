@@ -9,6 +9,7 @@ import (
 
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/core/plural"
+	"pillarbox/mon/internal/hosts"
 	"pillarbox/mon/internal/status"
 	"pillarbox/objstore"
 )
@@ -22,15 +23,16 @@ type StopVerdict struct {
 	Warnings []string     `json:"warnings"` // limits of the verdict
 
 	Mons        []string         `json:"mons,omitempty"`        // the monitors that stop with the OSDs
+	Mounts      []string         `json:"mounts,omitempty"`      // "mount.HOST" for each host that has neither
 	Reservation *StopReservation `json:"reservation,omitempty"` // set if this request made one
 }
 
-// Daemons returns the names of the OSDs and monitors that the verdict covers.
+// Daemons returns the names of the OSDs, monitors and mounts that the verdict covers.
 func (v *StopVerdict) Daemons() (names []string) {
 	for _, id := range v.OSDs {
 		names = append(names, fmt.Sprint("osd.", id))
 	}
-	return append(names, v.Mons...)
+	return slices.Concat(names, v.Mons, v.Mounts)
 }
 
 // StopReason is one reason not to stop the OSDs.
@@ -52,6 +54,8 @@ const (
 	StopRecovering StopCode = "recovering" // some chunks may lack copies
 	StopMonQuorum  StopCode = "mon_quorum" // the monitors would lose their majority
 	StopReserved   StopCode = "reserved"   // another stop is reserved
+
+	StopLastMailHost StopCode = "last_mail_host" // no mount would remain
 )
 
 // oldOSDSettleTime is how long an OSD of the first release must have been up before
@@ -63,7 +67,7 @@ func (m *Monitor) cmdOKToStop(ctx context.Context, req moncmd.Stop) (StopVerdict
 	if err != nil {
 		return StopVerdict{}, err
 	}
-	c, err := newStopCheck(ctx, m, req.Targets)
+	c, err := newStopCheck(ctx, m, req)
 	if err != nil {
 		return StopVerdict{}, err
 	}
@@ -79,7 +83,7 @@ func (m *Monitor) cmdOKToStop(ctx context.Context, req moncmd.Stop) (StopVerdict
 }
 
 // newStopCheck reads the state of the cluster, and finds the daemons that the targets name.
-func newStopCheck(ctx context.Context, m *Monitor, targets []string) (*stopCheck, error) {
+func newStopCheck(ctx context.Context, m *Monitor, req moncmd.Stop) (*stopCheck, error) {
 	cm, _, reports, err := m.state(ctx)
 	if err != nil {
 		return nil, err
@@ -89,7 +93,13 @@ func newStopCheck(ctx context.Context, m *Monitor, targets []string) (*stopCheck
 	if c.mons, err = readMonitors(ctx, m); err != nil {
 		return nil, err
 	}
-	for _, target := range targets {
+	known, err := readHosts(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	c.hosts, c.mounts, c.clocks = known.List(), known.Mounts(), m.clocks.read(time.Now())
+	c.allowLastMailHost = req.AllowLastMailHost
+	for _, target := range req.Targets {
 		if err := c.add(target); err != nil {
 			return nil, err
 		}
@@ -108,6 +118,13 @@ type stopCheck struct {
 	doubts        []string // warnings about the targets
 	now, monStart time.Time
 
+	hosts             []moncmd.HostInfo
+	mounts            []hosts.Mount
+	clocks            []reading
+	stopHosts         []string
+	stopMounts        []string // see StopVerdict.Mounts
+	allowLastMailHost bool
+
 	verdict StopVerdict
 }
 
@@ -116,13 +133,14 @@ func (c *stopCheck) decide() StopVerdict {
 	c.stop = slices.Compact(c.stop)
 	slices.Sort(c.stopMons)
 	c.stopMons = slices.Compact(c.stopMons)
-	c.verdict = StopVerdict{OSDs: c.stop, Mons: c.stopMons, Epoch: c.cm.Epoch, Reasons: []StopReason{}, Warnings: append([]string{}, c.doubts...)}
+	c.verdict = StopVerdict{OSDs: c.stop, Mons: c.stopMons, Mounts: c.stopMounts, Epoch: c.cm.Epoch, Reasons: []StopReason{}, Warnings: append([]string{}, c.doubts...)}
 	if len(c.stop) > 0 {
 		c.checkOSDs()
 	}
 	if len(c.stopMons) > 0 {
 		c.checkMonitors()
 	}
+	c.checkMounts()
 	c.verdict.OK = len(c.verdict.Reasons) == 0
 	return c.verdict
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/db"
 	"pillarbox/objstore"
@@ -28,6 +30,10 @@ type reservation struct {
 	StopReservation
 	ID   string            `json:"id"`   // of the request
 	Runs map[string]string `json:"runs"` // of each daemon when it was reserved; empty if it was down
+
+	// Absent up to release 0.5.
+	Hosts []string         `json:"hosts,omitempty"` // that stop as a whole
+	Jobs  []moncmd.JobKind `json:"jobs,omitempty"`  // of these hosts
 }
 
 // run returns the word that identifies a monitor's process. An older release has none.
@@ -94,18 +100,18 @@ func readReservation(ctx context.Context, m *Monitor) (*reservation, int64, erro
 		if err != nil || r == nil {
 			return nil, rev, err
 		}
-		cm, err := m.Map(ctx)
+		runs, err := currentRuns(ctx, m, r)
 		if err != nil {
 			return nil, 0, err
 		}
-		mons, err := m.monsThere(ctx)
-		if err != nil {
-			return nil, 0, err
-		}
-		if r.Awaited = r.awaited(daemonRuns(cm, mons)); len(r.Awaited) > 0 && m.now().Before(r.Expires) {
+		if r.Awaited = r.awaited(runs); len(r.Awaited) > 0 && m.now().Before(r.Expires) {
 			return r, rev, nil
 		}
-		switch err := storeReservation(ctx, m, nil, rev); {
+		ended, err := db.PutRecord(keyLastStop, endedStop{*r, m.now().UTC()})
+		if err != nil {
+			return nil, 0, err
+		}
+		switch err := storeReservation(ctx, m, nil, rev, ended); {
 		case err == nil:
 			m.log.Info("the reservation of a stop ended", "targets", r.Targets, "expired", len(r.Awaited) > 0)
 		case !errors.Is(err, errReservationChanged): // health must work while the database refuses writes
@@ -115,8 +121,30 @@ func readReservation(ctx context.Context, m *Monitor) (*reservation, int64, erro
 	}
 }
 
+// currentRuns identifies the processes that a reservation may await.
+func currentRuns(ctx context.Context, m *Monitor, r *reservation) (map[string]string, error) {
+	cm, err := m.Map(ctx)
+	if err != nil {
+		return nil, err
+	}
+	mons, err := m.monsThere(ctx)
+	if err != nil {
+		return nil, err
+	}
+	runs := daemonRuns(cm, mons)
+	if slices.ContainsFunc(r.Hosts, func(host string) bool { return r.covers([]string{mountPrefix + host}) }) {
+		if known, err := readHosts(ctx, m); err == nil {
+			maps.Copy(runs, mountRuns(known.Mounts()))
+		} else { // it writes, and health must work while the database refuses that
+			m.log.Debug("cannot read the mounts; the reservation stays", "err", err)
+			return r.Runs, nil
+		}
+	}
+	return runs, nil
+}
+
 // storeReservation replaces revision rev of the record, or fails with errReservationChanged.
-func storeReservation(ctx context.Context, m *Monitor, r *reservation, rev int64) error {
+func storeReservation(ctx context.Context, m *Monitor, r *reservation, rev int64, more ...clientv3.Op) error {
 	put, err := db.PutRecord(keyStop, r)
 	if err != nil {
 		return err
@@ -124,7 +152,7 @@ func storeReservation(ctx context.Context, m *Monitor, r *reservation, rev int64
 	if err := m.grantRecordLease(ctx); err != nil {
 		return m.cause(err)
 	}
-	if ok, err := m.commit(ctx, keyStop, rev, put); err != nil || ok {
+	if ok, err := m.commit(ctx, keyStop, rev, append(more, put)...); err != nil || ok {
 		return err
 	}
 	return errReservationChanged
@@ -144,7 +172,7 @@ func tryReserve(ctx context.Context, m *Monitor, req moncmd.Reservation) (StopVe
 	if err != nil {
 		return StopVerdict{}, err
 	}
-	c, err := newStopCheck(ctx, m, req.Targets)
+	c, err := newStopCheck(ctx, m, req.Stop)
 	if err != nil {
 		return StopVerdict{}, err
 	}
@@ -158,11 +186,14 @@ func tryReserve(ctx context.Context, m *Monitor, req moncmd.Reservation) (StopVe
 	for _, name := range slices.Sorted(maps.Keys(c.mons.there)) {
 		if c.mons.there[name].run() == "" {
 			v.Warnings = append(v.Warnings, name+" runs an older release, and ignores the reservation when it answers a check without --reserve")
+		} else if len(v.Mounts) > 0 && !slices.Contains(c.mons.there[name].words, featureReboot) {
+			return StopVerdict{}, fmt.Errorf("%s runs an older release, which cannot reserve a host without daemons; upgrade it: %w", name, objstore.Unsupported)
 		}
 	}
 	actor, _ := ActorOf(ctx)
-	r := &reservation{StopReservation{Targets: c.targets, By: cmp.Or(actor.User, actor.Name), Expires: c.now.Add(req.TTL).UTC()}, req.ID, map[string]string{}}
+	r := &reservation{StopReservation{Targets: c.targets, By: cmp.Or(actor.User, actor.Name), Expires: c.now.Add(req.TTL).UTC()}, req.ID, map[string]string{}, c.stopHosts, c.stoppedJobs()}
 	runs := daemonRuns(c.cm, c.mons.there)
+	maps.Copy(runs, mountRuns(c.mounts))
 	for _, name := range v.Daemons() {
 		r.Runs[name] = runs[name]
 	}
@@ -183,7 +214,7 @@ func releaseStop(m *Monitor, ctx context.Context, req moncmd.Stop) (Changed, err
 		return Changed{Epoch: cm.Epoch, Note: "no stop is reserved"}, err
 	}
 	if !slices.Equal(req.Targets, held.Targets) { // these may no longer exist
-		c, err := newStopCheck(ctx, m, req.Targets)
+		c, err := newStopCheck(ctx, m, req)
 		if err != nil {
 			return Changed{}, err
 		}
@@ -195,12 +226,4 @@ func releaseStop(m *Monitor, ctx context.Context, req moncmd.Stop) (Changed, err
 		return Changed{}, err
 	}
 	return Changed{Epoch: cm.Epoch}, nil
-}
-
-func noteReservation(ctx context.Context, m *Monitor, st *Status) error {
-	held, _, err := readReservation(ctx, m)
-	if held != nil {
-		st.Stop = &held.StopReservation
-	}
-	return err
 }

@@ -74,13 +74,7 @@ func TestReservationFixture(t *testing.T) {
 
 func TestReservation(t *testing.T) {
 	c := newBalancedCluster(t, 3)
-	settle := func() {
-		q := objstore.Quorum{Voters: []int{0, 1, 2}, Current: []int{0, 1, 2}}
-		for pg := range uint32(c.current().Meta().PGs) {
-			q.PGs = append(q.PGs, pg)
-		}
-		c.report(func(r *Report) { r.Quorums = []objstore.Quorum{q} })
-	}
+	settle := c.reportCaughtUp
 	host := func(admin int) moncmd.Stop { return moncmd.Stop{Targets: []string{fmt.Sprint("host", admin%3)}} }
 	reserve := func(admin int, ttl time.Duration) bool {
 		v, err := reserveStop(c.m, t.Context(), moncmd.Reservation{Stop: host(admin), TTL: ttl, ID: fmt.Sprint(admin)})

@@ -3,12 +3,14 @@ package mon
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"pillarbox/internal/core/moncmd"
+	"pillarbox/mon/internal/hosts"
 	"pillarbox/objstore"
 )
 
@@ -96,7 +98,7 @@ func (c *stopCheck) add(target string) error {
 	return nil
 }
 
-// addHost reports whether the host has a daemon.
+// addHost reports whether the host has a daemon or a mount.
 func (c *stopCheck) addHost(host string) (found bool) {
 	var unplaced []string
 	for _, mon := range c.cm.Mons {
@@ -114,5 +116,29 @@ func (c *stopCheck) addHost(host string) (found bool) {
 			c.stop, found = append(c.stop, o.ID), true
 		}
 	}
+	if !found && slices.ContainsFunc(c.mounts, func(m hosts.Mount) bool { return m.Host == host }) {
+		if found = !c.runsDaemons(host); found {
+			c.stopMounts = append(c.stopMounts, mountPrefix+host)
+		}
+	}
+	c.stopHosts = append(c.stopHosts, host)
 	return found
+}
+
+// runsDaemons reports whether a machine has daemons that the map lists under another host name.
+func (c *stopCheck) runsDaemons(machine string) bool {
+	return slices.Contains(slices.Collect(maps.Values(c.mons.machines)), machine) ||
+		slices.ContainsFunc(c.hosts, func(h moncmd.HostInfo) bool { return h.Name == machine && len(h.Daemons) > 0 })
+}
+
+// stoppedJobs returns the jobs of the hosts that stop.
+func (c *stopCheck) stoppedJobs() (kinds []moncmd.JobKind) {
+	for _, h := range c.hosts {
+		if slices.Contains(c.stopHosts, h.Name) {
+			for _, job := range h.Jobs {
+				kinds = append(kinds, job.Kind)
+			}
+		}
+	}
+	return kinds
 }

@@ -91,6 +91,7 @@ func runHealth(c *cli.Context) error {
 			return err
 		}
 		health.AddEvicted(st, s.DescribeEvicted(c.Context, st))
+		s.NameQuotas(c.Context, st)
 		if err := s.NameDamage(c.Context, st); err != nil {
 			return warn(c.App.ErrWriter, "cannot look up the paths of damaged files: "+terminal.OneLine(err))
 		}
@@ -107,15 +108,22 @@ func runHealth(c *cli.Context) error {
 	return err
 }
 
+func summaryOf(ch mon.HealthCheck) string {
+	if ch.Planned {
+		return ch.Summary + " (planned)"
+	}
+	return ch.Summary
+}
+
 func writeHealth(w *strings.Builder, st *mon.Status, detail bool) {
 	fmt.Fprintln(w, st.Health)
 	for _, ch := range st.Checks {
-		fmt.Fprintf(w, "%s %s: %s\n", strings.TrimPrefix(ch.Severity, "HEALTH_"), ch.Code, ch.Summary)
+		fmt.Fprintf(w, "%s %s: %s\n", strings.TrimPrefix(ch.Severity, "HEALTH_"), ch.Code, summaryOf(ch))
 		if !detail {
 			continue
 		}
 		lines := ch.Detail
-		if remedy := health.Remedy(ch.Code, len(st.OSDs) == 1 && st.OSDs[0].UUID == ""); remedy != "" {
+		if remedy := health.Remedy(ch.Code, len(st.OSDs) == 1 && st.OSDs[0].UUID == ""); remedy != "" && !ch.Planned {
 			lines = append(slices.Clone(lines), "What to do: "+remedy)
 		}
 		for _, line := range lines {

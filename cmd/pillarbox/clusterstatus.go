@@ -52,7 +52,7 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 	fmt.Fprintf(tw, "id\t%s\n", st.FSID)
 	fmt.Fprintf(tw, "health\t%s\n", st.Health)
 	for _, ch := range st.Checks {
-		fmt.Fprintf(tw, "\t%s: %s\n", ch.Code, ch.Summary)
+		fmt.Fprintf(tw, "\t%s: %s\n", ch.Code, summaryOf(ch))
 	}
 	fmt.Fprintf(tw, "mon\t%d: %d in the quorum, epoch %d\n", len(st.Mons), len(st.Mons)-len(st.Away), st.Epoch)
 	fmt.Fprintf(tw, "osd\t%d: %d up, %d in\n", len(st.OSDs), up, in)
@@ -130,14 +130,14 @@ func writeChanges(w io.Writer, was, is *mon.Status, at time.Time, passed time.Du
 	checks := func(st *mon.Status) map[string]string {
 		m := map[string]string{}
 		for _, ch := range st.Checks {
-			m[ch.Code] = ch.Summary
+			m[ch.Code] = summaryOf(ch)
 		}
 		return m
 	}
 	before, after := checks(was), checks(is)
 	for _, ch := range is.Checks {
-		if before[ch.Code] != ch.Summary {
-			line("%s: %s", ch.Code, ch.Summary)
+		if before[ch.Code] != summaryOf(ch) {
+			line("%s: %s", ch.Code, summaryOf(ch))
 		}
 	}
 	for _, ch := range was.Checks {

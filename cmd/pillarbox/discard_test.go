@@ -20,7 +20,7 @@ var harmless = map[string]string{
 	"it changes settings or credentials, which hold no mail": `doctor, host renumber, reload, upgrade, compression on, compression off, compression enable-base64,
 		quota set, quota rm, quota enable, hashed-homes enable, s3 user create, s3 user suspend, s3 user enable, s3 user rm, s3 key create, s3 key rm,
 		s3 quota set, s3 grant, mon, mon rm, osd rejoin, osd down, osd set-nearfull-ratio, osd set-backfillfull-ratio, osd set-full-ratio, osd set-background-ratio,
-		osd ok-to-stop, pool create, pool unset, tier rm, set, unset, token create, token rm, join, auth revoke, backup max-age, key encrypt, image map, leave`,
+		osd ok-to-stop, host reboot, quota warn, pool create, pool unset, tier rm, set, unset, token create, token rm, join, auth revoke, backup max-age, key encrypt, image map, leave`,
 	"it only adds, and refuses a destination that is in use": `init, migrate, mon rebuild, rescue, trash restore, hold export, image create,
 		image clone, key create, key rotate, key import, key check-copy, pg name-accounts`,
 	"it removes a copy only after it has stored another": `retire, osd in, osd out, osd reweight, osd crush reweight, osd crush move,

@@ -15,7 +15,7 @@ var examples = map[string][]string{
 		"pillarbox setup --disk /srv/disk0 --mount /mail --bucket /etc/pillarbox/cloud.json",
 		"pillarbox setup --disk /srv/disk1 --replace osd.3",
 	},
-	"pillarbox host":   {"pillarbox host ls", "pillarbox host renumber s2=192.0.2.12", "pillarbox host renumber s1=192.0.2.11 s2=192.0.2.12 s3=192.0.2.13"},
+	"pillarbox host":   {"pillarbox host ls", "pillarbox host reboot --wait 30min", "pillarbox host renumber s2=192.0.2.12", "pillarbox host renumber s1=192.0.2.11 s2=192.0.2.12 s3=192.0.2.13"},
 	"pillarbox retire": {"pillarbox retire s3", "pillarbox retire --dry-run osd.3"},
 	"pillarbox up": {
 		"pillarbox up --data /var/lib/pillarbox/store /mail",
@@ -85,7 +85,8 @@ var examples = map[string][]string{
 		"pillarbox import /var/vmail /mail",
 		"pillarbox import --mbox maildirs /var/mail /mail/example.org",
 	},
-	"pillarbox quota": {"pillarbox quota get /mail/example.org/alice", "pillarbox quota ls /mail"},
+	"pillarbox quota":      {"pillarbox quota get /mail/example.org/alice", "pillarbox quota ls /mail"},
+	"pillarbox quota warn": {"pillarbox quota warn domains /mail"},
 	"pillarbox quota set": {
 		"pillarbox quota set /mail/example.org/alice 5GiB",
 		"pillarbox quota set --files 2000000 /mail/example.org 1TiB",

@@ -38,7 +38,7 @@ func exitMeaning() []string {
 		exitMount:      "mount failed: no /dev/fuse, or not root",
 		exitDamaged:    "store damaged",
 		exitNotRunning: "no Pillarbox process is running on the data directory",
-		exitUnsafe:     "osd ok-to-stop: the stop is not known to be safe",
+		exitUnsafe:     "osd ok-to-stop, host reboot: the stop is not known to be safe",
 	}
 }
 

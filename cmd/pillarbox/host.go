@@ -12,9 +12,10 @@ import (
 )
 
 func hostCommand() *cli.Command {
-	return &cli.Command{Name: "host", Usage: "list the machines of a cluster, and change their addresses", Subcommands: []*cli.Command{
+	return &cli.Command{Name: "host", Usage: "list the machines of a cluster, reboot them, and change their addresses", Subcommands: []*cli.Command{
 		listing(monop.HostList, "list the hosts with their addresses, ports, jobs and credentials",
 			[]string{"NAME", "ADDRESS", "PORTS", "DAEMONS", "JOBS", "CREDENTIALS"}, hostRow),
+		rebootCommand(),
 		{
 			Name: "renumber", Usage: "move one server or all servers to new addresses", ArgsUsage: "HOST=ADDRESS...",
 			Description: "Configure the network first. Then run the same command on every machine, servers first. It also works while the monitors are down. " +

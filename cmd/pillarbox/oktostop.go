@@ -14,37 +14,55 @@ import (
 	"pillarbox/mon"
 )
 
+const defaultStopTTL = 30 * time.Minute
+
+func lastMailHostFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "allow-last-mail-host", Usage: "accept that no mount runs during the stop; all other checks still apply"}
+}
+
 func okToStopCommand() *cli.Command {
 	return onStore(&cli.Command{
 		Name: "ok-to-stop", ArgsUsage: "TARGET...",
 		Usage:       "check that all mail stays available if these hosts or daemons stop together; exit with 11 if not, or if that is unknown",
-		Description: "A TARGET is an OSD (3 or osd.3), a monitor (mon.a), or a host with its OSDs and its monitor (s1 or host=s1).",
+		Description: "A TARGET is an OSD (3 or osd.3), a monitor (mon.a), or a host with its OSDs, its monitor and its mounts (s1 or host=s1).",
 		Flags: adminFlags(
 			&cli.BoolFlag{Name: "reserve", Usage: "if the stop is safe, refuse other stops until these daemons have restarted"},
-			&cli.DurationFlag{Name: "ttl", Value: 30 * time.Minute, Usage: "with --reserve: end the reservation after `TIME` at the latest"},
+			&cli.DurationFlag{Name: "ttl", Value: defaultStopTTL, Usage: "with --reserve: end the reservation after `TIME` at the latest"},
 			&cli.DurationFlag{Name: "wait", Usage: "wait up to `TIME` until the stop is safe"},
 			&cli.BoolFlag{Name: "release", Usage: "end the reservation for these targets"},
+			lastMailHostFlag(),
 		),
 		Action: runOKToStop,
 	})
 }
 
 func parseStop(c *cli.Context) (opt admin.StopOptions, err error) {
-	ttl := c.Duration("ttl")
-	switch opt.Wait = c.Duration("wait"); {
+	switch {
 	case c.Bool("release") && (c.Bool("reserve") || c.IsSet("wait")):
 		return opt, usageError("--release cannot be used with --reserve or --wait")
 	case c.IsSet("ttl") && !c.Bool("reserve"):
 		return opt, usageError("--ttl needs --reserve")
+	}
+	if opt, err = parseStopFlags(c, c.Bool("reserve")); err != nil {
+		return opt, err
+	}
+	req, err := parseRequest(c, monop.OSDOKToStop, "TARGET...")
+	opt.Targets = req.Targets
+	return opt, err
+}
+
+// parseStopFlags reads the flags that ok-to-stop shares with reboot.
+func parseStopFlags(c *cli.Context, reserve bool) (opt admin.StopOptions, _ error) {
+	opt.Wait, opt.AllowLastMailHost = c.Duration("wait"), c.Bool("allow-last-mail-host")
+	switch ttl := c.Duration("ttl"); {
 	case ttl < moncmd.MinStopTTL || ttl > moncmd.MaxStopTTL:
 		return opt, usageError("--ttl must be from %v to %gh", moncmd.MinStopTTL, moncmd.MaxStopTTL.Hours())
 	case opt.Wait < 0:
 		return opt, usageError("--wait must not be negative")
-	case c.Bool("reserve"):
+	case reserve:
 		opt.Reserve = ttl
 	}
-	opt.Stop, err = parseRequest(c, monop.OSDOKToStop, "TARGET...")
-	return opt, err
+	return opt, nil
 }
 
 func runOKToStop(c *cli.Context) error {
@@ -61,14 +79,19 @@ func runOKToStop(c *cli.Context) error {
 	}
 	return withCluster(c, func(s *admin.Store) error {
 		v, err := s.OKToStop(c.Context, opt)
-		if err == nil {
-			err = showText(c, v, verdictText(&v))
+		if err != nil {
+			return err
 		}
-		if err == nil && !v.OK {
-			return failure(exitUnsafe, "it is not safe to stop %s now", strings.Join(v.Daemons(), ", "))
-		}
-		return err
+		return showVerdict(c, v)
 	})
+}
+
+// showVerdict prints a verdict, and fails if it is a refusal.
+func showVerdict(c *cli.Context, v mon.StopVerdict) error {
+	if err := showText(c, v, verdictText(&v)); err != nil || v.OK {
+		return err
+	}
+	return failure(exitUnsafe, "it is not safe to stop %s now", strings.Join(v.Daemons(), ", "))
 }
 
 func verdictText(v *mon.StopVerdict) string {

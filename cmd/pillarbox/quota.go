@@ -32,6 +32,7 @@ func quotaCommand() *cli.Command {
 		{Name: "get", Usage: "show the quota and usage of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: withRules(runQuotaGet, "PATH")},
 		{Name: "ls", Usage: "list the quotas at or below a directory on a mount, or all quotas", ArgsUsage: "[PATH]", Flags: reportFlags(), Action: withRules(runQuotaList)},
 		{Name: "rm", Usage: "remove the quota of an account or domain on a mount", ArgsUsage: "PATH", Flags: []cli.Flag{formatFlag()}, Action: withOperands(runQuotaRemove)},
+		quotaWarnCommand(),
 		quotaEnableCommand(),
 	}}
 }

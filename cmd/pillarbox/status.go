@@ -106,7 +106,7 @@ func writeStatus(w io.Writer, st mountStatus) error {
 	if cluster := st.Cluster; cluster != nil {
 		row("cluster", "%s", cmp.Or(cluster.Health, "unknown: "+cluster.Unknown))
 		for _, check := range cluster.Checks {
-			row("", "%s: %s", check.Code, check.Summary)
+			row("", "%s: %s", check.Code, summaryOf(check))
 		}
 	}
 	row("store", "%s (map epoch %d)", st.FSID, st.Epoch)

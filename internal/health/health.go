@@ -98,6 +98,9 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	r.HighVolume, r.HighInode = o.HighIDs()
 	r.ScrubOverdue, r.Version = p.Overdue(time.Now()), version.String()
 	r.TierStalled = o.TierStalled(st)
+	for _, q := range o.NearQuotas() {
+		r.NearQuotas = append(r.NearQuotas, mon.NearQuota(q))
+	}
 	if s := r.Scrub; p != nil {
 		s.Started, s.Running, s.Groups, s.TotalGroups, s.Chunks, s.TotalChunks = p.Started, p.Running, p.Groups, p.TotalGroups, p.Chunks, p.TotalChunks
 	}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/x509"
 	"net"
+	"strconv"
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
 	"pillarbox/guard"
@@ -52,6 +54,9 @@ func (s *Server) trackProgram(ctx context.Context, id pki.Identity, r *monv1.Wat
 	client := mon.ClientInfo{Name: id.Name, Addr: addressOf(ctx), JoinEpoch: pki.JoinEpoch(certificateOf(ctx)), Program: mon.Program{
 		Kind: mon.ClientKind(clip(p.GetKind())), Host: clip(p.GetHost()), Place: clip(p.GetPlace()), Version: clip(p.GetVersion()),
 	}}
+	if runs := metadata.ValueFromIncomingContext(ctx, runHeader); len(runs) == 1 {
+		client.Run = clip(runs[0])
+	}
 	track := func() { context.AfterFunc(ctx, s.mon.TrackConnection(client)) }
 	switch {
 	case client.Kind != "":
@@ -69,4 +74,15 @@ func clip(text string) string { return strings.ToValidUTF8(text[:min(len(text), 
 // Describe makes the monitors list this process as a client while it is in Watch.
 func (c *Client) Describe(p mon.Program) {
 	c.program.Store(&monv1.Program{Kind: clip(string(p.Kind)), Host: clip(p.Host), Place: clip(p.Place), Version: clip(p.Version)})
+}
+
+// runHeader has the mon.ClientInfo.Run of a watcher. Monitors of release 0.5 ignore it.
+const runHeader = "pillarbox-run"
+
+// withRun lets the monitors tell a restart of a described client from a new connection.
+func (c *Client) withRun(ctx context.Context) context.Context {
+	if c.program.Load() == nil {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, runHeader, strconv.FormatInt(c.created.UnixNano(), 10))
 }

@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,8 @@ type Client struct {
 	log *slog.Logger
 	tls *tls.Config
 
+	created time.Time // see withRun
+
 	told    atomic.Uint64                   // see Told
 	program atomic.Pointer[monv1.Program]   // see Describe
 	osd     atomic.Pointer[int]             // set by Boot
@@ -53,7 +56,7 @@ func NewClient(addrs []string, cfg *tls.Config, log *slog.Logger) (*Client, erro
 	}
 	addrs = slices.Clone(addrs)
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-	return &Client{log: log, tls: pki.Expect(cfg, pki.Mon), addrs: addrs}, nil
+	return &Client{log: log, tls: pki.Expect(cfg, pki.Mon), addrs: addrs, created: time.Now()}, nil
 }
 
 // SetMap takes the monitors' addresses from a newer map.
@@ -153,6 +156,7 @@ func (c *Client) call(ctx context.Context, what string, fn func(context.Context,
 	rounds := 2 * len(c.addrs)
 	c.mu.Unlock()
 	var last, told error
+	states := map[string]string{}
 	for i, began := 0, time.Now(); i < rounds || told == nil && time.Since(began) < patience; i++ {
 		mc, conn, err := c.current()
 		if err == nil {
@@ -169,6 +173,7 @@ func (c *Client) call(ctx context.Context, what string, fn func(context.Context,
 			if errors.As(err, new(*answer)) {
 				told = err
 			}
+			states[strings.TrimPrefix(conn.Target(), "passthrough:///")] = stateOf(err)
 		}
 		last = err
 		c.next(conn)
@@ -181,6 +186,9 @@ func (c *Client) call(ctx context.Context, what string, fn func(context.Context,
 	}
 	if told != nil { // says more than that another is not there
 		last = told
+	}
+	if len(states) > 0 && (told == nil || stateOf(told) == withoutQuorum) {
+		return &awayError{states, last}
 	}
 	return fmt.Errorf("%s: %w: %w", what, ErrAway, last)
 }
@@ -265,7 +273,7 @@ func (c *Client) follow(ctx context.Context, mc monv1.MonClient, epoch *uint64, 
 	defer cancel(nil)
 	watchdog := time.AfterFunc(silence, func() { cancel(errSilent) })
 	defer watchdog.Stop()
-	w, err := mc.Watch(ctx, &monv1.WatchRequest{MapFormat: objstore.MapFormat, Program: c.program.Load(), Heartbeats: true, Deltas: true})
+	w, err := mc.Watch(c.withRun(ctx), &monv1.WatchRequest{MapFormat: objstore.MapFormat, Program: c.program.Load(), Heartbeats: true, Deltas: true})
 	var previous []byte
 	stopSearch := func() {}
 	for err == nil {

@@ -41,8 +41,9 @@ func TestWalkthroughAddresses(t *testing.T) {
 		renumber := w.section("The whole site")[0].command
 		w.follow("The whole site")
 		s2.run(renumber)
-		witness.change(renumber)
+		witness.run(renumber) // it may report the mount of mx1, which has yet to learn the addresses
 		mx.run(renumber)
+		s1.awaitOutput("pillarbox health", "HEALTH_OK")
 		before := s1.state()
 		if s1.change(renumber); s1.state() != before {
 			t.Error("a repeated command changed the host")
@@ -56,7 +57,7 @@ func TestWalkthroughAddresses(t *testing.T) {
 	if mx.invocations() != mount {
 		t.Error("the mount has restarted")
 	}
-	w.finish()
+	w.finish("Reboot a server", "If the reboot is refused", "Reboot a mail host")
 }
 
 func TestWalkthroughMailHosts(t *testing.T) {

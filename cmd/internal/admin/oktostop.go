@@ -18,18 +18,26 @@ type StopOptions struct {
 	moncmd.Stop
 	Reserve time.Duration // how long to reserve the stop; 0 only checks
 	Wait    time.Duration // how long to repeat a check that refuses
+	Reboot  bool          // with Reserve: fail if a monitor is too old to guard a reboot
 }
 
 // OKToStop asks the monitors whether daemons can stop, and returns their last verdict.
 func (s *Store) OKToStop(ctx context.Context, opt StopOptions) (v mon.StopVerdict, err error) {
 	id, deadline := rand.Text(), time.Now().Add(opt.Wait)
+	reserve := monop.StopReserve
+	if opt.Reboot {
+		reserve = monop.HostReboot
+	}
 	for {
 		if opt.Reserve > 0 {
-			v, err = monop.StopReserve.Call(ctx, s.Command, moncmd.Reservation{Stop: opt.Stop, TTL: opt.Reserve, ID: id})
+			v, err = reserve.Call(ctx, s.Command, moncmd.Reservation{Stop: opt.Stop, TTL: opt.Reserve, ID: id})
 		} else {
 			v, err = monop.OSDOKToStop.Call(ctx, s.Command, opt.Stop)
 		}
 		if err != nil && (strings.Contains(err.Error(), "no command") || strings.Contains(err.Error(), "is not an OSD ID;")) {
+			if opt.Reboot {
+				return v, fmt.Errorf("a monitor runs an older release; upgrade and restart the monitors first: %w", err)
+			}
 			return v, fmt.Errorf("the monitor runs an older release; upgrade it, or give OSD IDs without --reserve: %w", err)
 		}
 		if err != nil || v.OK || !time.Now().Before(deadline) {

@@ -24,6 +24,7 @@ func (s *Store) health(ctx context.Context) *mon.Status {
 		if s.Local.Shipping.Enabled() {
 			mon.NoteShippedDamage(st)
 		}
+		s.Local.mon.NoteQuotas(ctx, st)
 		s.Local.mon.NoteDamage(st)
 		mon.NoteSession(st, s.Client.Session().ID)
 		health.Raise(st, s.Local.Shipping.Problems()...)
@@ -87,10 +88,11 @@ func (s *Store) serverFailure() error {
 	return nil
 }
 
-// healthDetail is health with the paths of damaged files and of accounts that have lost trash.
+// healthDetail is health with the paths of damaged files and of accounts that have lost trash or are near a quota.
 func (s *Store) healthDetail(ctx context.Context) *mon.Status {
 	st := s.health(ctx)
 	health.NameDamage(ctx, st, s.FS)
+	health.NameQuotas(ctx, st, s.FS)
 	health.AddEvicted(st, health.EvictedAccounts(st).Describe(ctx, s.FS))
 	return st
 }

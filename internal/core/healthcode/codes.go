@@ -246,6 +246,11 @@ var codes = []section{
 	{
 		title: "Mounts",
 		entries: []entry{{
+			code: MountDown, severity: Warn,
+			advice: "A mount that `setup` has created is not running, so its host serves no mail. On that host, read " +
+				"`journalctl -u pillarbox-mount`, and run `systemctl start pillarbox-mount`. If a server no longer needs its mount, " +
+				"run `systemctl disable pillarbox-mount` and `pillarbox setup` there. If the host is gone, run `pillarbox retire HOST`.",
+		}, {
 			code: ClusterUnknown, severity: Warn,
 			summary: "only this mount was checked; add --conf DIR with an admin's credentials to check the cluster",
 			advice:  "The command could check only the mount. Add `--conf DIR` with an admin's credentials.",
@@ -267,6 +272,15 @@ var codes = []section{
 			code: objstore.KeyMissing, severity: Err,
 			summary: "encrypted mail can be neither read nor delivered",
 			advice:  "Mail for encrypted accounts is deferred. Restart the mount with `--key-file`.",
+		}},
+	},
+	{
+		title: "Quotas",
+		entries: []entry{{
+			code: QuotaNearFull, severity: Warn,
+			advice: "An account or a domain has used 90 % of its [quota](../guides/operations.md#quotas). At 100 %, Postfix and Dovecot " +
+				"bounce its new mail. Raise the quota with `pillarbox quota set`, or have mail deleted. If full accounts are normal " +
+				"at your site, run `pillarbox quota warn domains`.",
 		}},
 	},
 	{

@@ -23,6 +23,9 @@ const (
 	BackupJob  JobKind = "backup"
 )
 
+// ReplicateJob is known only from the report of its host.
+const ReplicateJob JobKind = "replicate"
+
 // Job is a service that a host runs as a client of the cluster.
 type Job struct {
 	Kind       JobKind `json:"kind"`

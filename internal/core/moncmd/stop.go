@@ -9,6 +9,9 @@ var (
 	OSDOKToStop = declare[Stop](Spec{Name: "osd ok-to-stop", Access: AdminQuery})
 	StopReserve = declare[Reservation](Spec{Name: "stop reserve", Access: AdminQuery}).checked(checkReservation)
 	StopRelease = declare[Stop](Spec{Name: "stop release"})
+
+	// HostReboot is StopReserve, but fails unless all running monitors check mounts and keep reserved OSDs in.
+	HostReboot = declare[Reservation](Spec{Name: "host reboot", Access: AdminQuery}).checked(checkReservation)
 )
 
 // The limits of Reservation.TTL.
@@ -20,9 +23,13 @@ const (
 // Stop names daemons that stop together.
 type Stop struct {
 	Targets []string // such as "3", "osd.3", "mon.a", "s1" or "host=s1"
+
+	AllowLastMailHost bool // the stop may end all mounts
 }
 
-func (r *Stop) params() []param { return []param{list(&r.Targets, text)} }
+func (r *Stop) params() []param {
+	return []param{list(&r.Targets, text), option("allow-last-mail-host", &r.AllowLastMailHost, boolean)}
+}
 
 // Reservation asks for the exclusive right to stop daemons.
 type Reservation struct {

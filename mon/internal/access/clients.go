@@ -56,6 +56,7 @@ type ClientInfo struct {
 	Connected   bool      `json:"connected"`
 	JoinEpoch   uint64    `json:"join_epoch,omitempty"` // of its certificate
 	Revoked     bool      `json:"revoked,omitempty"`
+	Run         string    `json:"run,omitempty"` // differs after each restart; absent up to release 0.5
 }
 
 // id stays the same when the client restarts or is upgraded.

@@ -35,8 +35,7 @@ type inventory struct {
 	owners  map[string][]string // the hosts that have a credential
 }
 
-// List returns the hosts that have a daemon or a valid credential, sorted by name.
-func (s Sources) List() []moncmd.HostInfo {
+func (s Sources) inventory() *inventory {
 	s.Credentials = slices.DeleteFunc(slices.Clone(s.Credentials), func(c access.Credential) bool { return c.State != access.CredentialValid })
 	slices.SortStableFunc(s.Credentials, func(a, b access.Credential) int { return b.LastSeen.Compare(a.LastSeen) })
 	s.Clients = slices.DeleteFunc(slices.Clone(s.Clients), func(c access.ClientInfo) bool { return c.Revoked })
@@ -48,6 +47,12 @@ func (s Sources) List() []moncmd.HostInfo {
 	v.addClients()
 	v.addCredentials()
 	v.addBackups()
+	return v
+}
+
+// List returns the hosts that have a daemon or a valid credential, sorted by name.
+func (s Sources) List() []moncmd.HostInfo {
+	v := s.inventory()
 	list := []moncmd.HostInfo{}
 	for _, name := range slices.Sorted(maps.Keys(v.hosts)) {
 		h := v.hosts[name]

@@ -92,6 +92,8 @@ type Report struct {
 	// These are 0 until half of their range is used.
 	HighVolume objstore.VolumeID `json:"high_volume,omitempty"`
 	HighInode  objstore.Ino      `json:"high_inode,omitempty"`
+
+	NearQuotas []NearQuota `json:"near_quotas,omitempty"` // the fullest; absent up to release 0.5
 }
 
 // MaxDamaged is the most files that a Report lists.

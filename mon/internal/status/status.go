@@ -36,6 +36,8 @@ type Status struct {
 
 	Stop *StopReservation `json:"stop_reservation,omitempty"`
 
+	NearQuotas []NearQuota `json:"near_quotas,omitempty"` // those that QUOTA_NEARFULL lists
+
 	Uncovered *int64 `json:"uncovered_files,omitempty"` // that log shipping leaves out; nil while unknown
 
 	BackgroundRatio float64 `json:"background_ratio,omitempty"` // 0 from a monitor of an older release

@@ -168,3 +168,19 @@ func (g *Group) knownAccounts() (all, unread []objstore.VolumeID) {
 	slices.Sort(unread)
 	return all, unread
 }
+
+// EachAccount calls visit with the summary of each volume of any member, after LoadAccounts.
+// It leaves out those that it cannot read.
+func (g *Group) EachAccount(volumes []objstore.VolumeID, visit func(objstore.VolumeID, Account)) {
+	for _, vol := range volumes {
+		g.mu.Lock()
+		a, err := Account{}, g.err
+		if err == nil {
+			a, err = g.account(vol)
+		}
+		g.mu.Unlock()
+		if err == nil {
+			visit(vol, a)
+		}
+	}
+}

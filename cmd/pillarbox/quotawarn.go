@@ -1,0 +1,31 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pillarbox/internal/monop"
+)
+
+func quotaWarnCommand() *cli.Command {
+	return onStore(&cli.Command{
+		Name: "warn", ArgsUsage: "SCOPE", Usage: "select the quotas that raise QUOTA_NEARFULL: all (the default), domains or off",
+		Flags: reportFlags(),
+		Action: func(c *cli.Context) error {
+			args, err := operands(c, "SCOPE")
+			if err != nil {
+				return err
+			}
+			req, err := monop.QuotaWarn.Parse([]string{strings.ToLower(args[0])}, false)
+			if err != nil {
+				return usageError("%w", err)
+			}
+			done, err := ask(c, monop.QuotaWarn, req)
+			if err != nil {
+				return err
+			}
+			return showf(c, done, "quota warnings: %s\n", done.Scope)
+		},
+	})
+}

@@ -1,0 +1,29 @@
+package osd
+
+import (
+	"pillarbox/objstore"
+	"pillarbox/objstore/quota"
+	"pillarbox/objstore/volume"
+	"pillarbox/osd/domains"
+	"pillarbox/osd/internal/quotawatch"
+)
+
+// NearQuota is an account or a domain that has used most of its quota.
+type NearQuota = quotawatch.NearQuota
+
+// NearQuotas returns the fullest accounts and domains that the last background check has found.
+func (o *OSD) NearQuotas() []NearQuota { return o.quotas.Near() }
+
+func newQuotaWatcher(o *OSD) *quotawatch.Watcher {
+	readDir := func(pg uint32, dir objstore.Ino) (limit quota.Amount, below domains.Listing, err error) {
+		attr, err := view(o, pg, func(v volume.View) (objstore.Attr, error) { return volume.GetAttr(v, dir) })
+		if err == nil {
+			limit, err = view(o, pg, func(v volume.View) (quota.Amount, error) { return volume.Quota(v, dir) })
+		}
+		if err == nil {
+			below, err = o.domains.List(attr, func() (domains.Listing, error) { return listDomain(o, pg, dir) })
+		}
+		return limit, below, err
+	}
+	return &quotawatch.Watcher{Replicas: o.replicas, Map: o.Map, Pace: o.inBackground, ReadDir: readDir, Sum: o.loadDomain, Log: o.log}
+}
