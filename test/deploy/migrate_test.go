@@ -28,7 +28,9 @@ func TestWalkthroughMigrate(t *testing.T) {
 	w.finish()
 
 	h.purgeTooEarly()
-	h.run("cp " + settingsFile + ".saved " + settingsFile + "; timeout 600 pillarbox setup --mount /mail; systemctl restart postfix dovecot")
+	h.run("cp " + settingsFile + ".saved " + settingsFile + `
+		timeout 600 systemctl enable --now pillarbox-mount pillarbox-mon pillarbox-osd@disk0 pillarbox-backup.timer
+		systemctl restart postfix dovecot`)
 	mail.deliverDuring(h, func() {
 		h.run(moveBack + ` --settle 1s; sed -i 's|/mail\b|/var/vmail|' /etc/postfix/main.cf /etc/dovecot/local.conf; systemctl reload postfix dovecot
 			pillarbox leave; pillarbox leave`)
