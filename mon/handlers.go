@@ -171,6 +171,10 @@ var handlers = []handler{
 	handle(moncmd.ShipReplaced, markReplaced),
 	handle(moncmd.ShipReport, (*Monitor).cmdShipReport),
 
+	handle(moncmd.AlertsGet, query(getAlerts)),
+	handle(moncmd.AlertsSet, swapAlerts),
+	handle(moncmd.AlertsUpdate, swapAlerts),
+
 	handle(moncmd.SiteGet, getSite),
 	handle(moncmd.SiteSet, setSite),
 	handle(moncmd.SiteReport, reportSite),

@@ -110,3 +110,10 @@ var (
 	HostSet   = returning[moncmd.None](moncmd.HostSet)
 	HostProbe = returning[string](moncmd.HostProbe)
 )
+
+// The commands for the record of alerts.
+var (
+	AlertsGet    = returning[moncmd.Alerts](moncmd.AlertsGet)
+	AlertsSet    = returning[bool](moncmd.AlertsSet)
+	AlertsUpdate = returning[bool](moncmd.AlertsUpdate)
+)
