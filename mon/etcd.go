@@ -122,7 +122,7 @@ func startEtcd(ctx context.Context, files *verifier, peer *Peer) (_ *embed.Etcd,
 	hook := &deathHook{files: files, failed: make(chan error, 1)}
 	hook.opening.Store(true)
 	defer hook.opening.Store(false)
-	zl := zap.New(zapcore.NewTee(&slogCore{log: files.log}, snapshotHook{files}), zap.WithFatalHook(hook), zap.WithPanicHook(hook))
+	zl := zap.New(zapcore.NewTee(&slogCore{log: files.log, repeats: &logRepeats{}}, snapshotHook{files}), zap.WithFatalHook(hook), zap.WithPanicHook(hook))
 	e, err := hook.start(etcdConfig(dir, peer, zl))
 	if err != nil {
 		return nil, fmt.Errorf("start the monitor in %s: %w", dir, err)

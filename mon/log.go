@@ -27,14 +27,15 @@ func noise(msg string) bool {
 
 // slogCore sends what etcd logs at warn and above to a slog.Logger.
 type slogCore struct {
-	log    *slog.Logger
-	fields []zapcore.Field
+	log     *slog.Logger
+	fields  []zapcore.Field
+	repeats *logRepeats
 }
 
 func (c *slogCore) Enabled(l zapcore.Level) bool { return l >= zapcore.WarnLevel }
 
 func (c *slogCore) With(f []zapcore.Field) zapcore.Core {
-	return &slogCore{log: c.log, fields: append(slices.Clip(c.fields), f...)}
+	return &slogCore{log: c.log, repeats: c.repeats, fields: append(slices.Clip(c.fields), f...)}
 }
 
 func (c *slogCore) Check(e zapcore.Entry, ce *zapcore.CheckedEntry) *zapcore.CheckedEntry {
@@ -60,6 +61,15 @@ func (c *slogCore) Write(e zapcore.Entry, fields []zapcore.Field) error {
 		return nil
 	}
 	enc := zapcore.NewMapObjectEncoder()
+	if e.Level == zapcore.WarnLevel {
+		omitted, ok := c.repeats.admit(e.Message, e.Time)
+		if !ok {
+			return nil
+		}
+		if omitted > 0 {
+			enc.AddInt("omitted", omitted)
+		}
+	}
 	for _, f := range c.fields {
 		f.AddTo(enc)
 	}

@@ -92,11 +92,11 @@ func daemonOptions(c *cli.Context) (o daemon.Common, err error) {
 
 // errorLog is the log of a command that is not a daemon.
 func errorLog(c *cli.Context) *slog.Logger {
-	return slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelError}))
+	return slog.New(slog.NewTextHandler(service.LogWriter(c.App.ErrWriter), &slog.HandlerOptions{Level: slog.LevelError}))
 }
 
 func warn(w io.Writer, text string) error {
-	_, err := fmt.Fprintln(w, "pillarbox: warning:", text)
+	_, err := fmt.Fprintln(w, service.Priority(w, slog.LevelWarn)+"pillarbox: warning:", text)
 	return err
 }
 

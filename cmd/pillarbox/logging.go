@@ -5,6 +5,8 @@ import (
 	"log/slog"
 
 	"github.com/urfave/cli/v2"
+
+	"pillarbox/internal/service"
 )
 
 func logFlags() []cli.Flag { return []cli.Flag{debugFlag(), logFormatFlag()} }
@@ -21,6 +23,7 @@ func newLog(w io.Writer, format string, debug bool) (*slog.Logger, error) {
 	if debug {
 		opt.Level = slog.LevelDebug
 	}
+	w = service.LogWriter(w)
 	switch format {
 	case "text":
 		return slog.New(slog.NewTextHandler(w, opt)), nil

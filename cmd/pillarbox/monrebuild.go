@@ -14,10 +14,11 @@ import (
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/daemon"
 	"pillarbox/internal/monrebuild"
+	"pillarbox/internal/service"
 )
 
 func warningLog(c *cli.Context) *slog.Logger {
-	return slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	return slog.New(slog.NewTextHandler(service.LogWriter(c.App.ErrWriter), &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
 func osdExportCommand() *cli.Command {

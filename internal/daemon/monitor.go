@@ -16,6 +16,7 @@ import (
 	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/failover"
+	"pillarbox/internal/healthlog"
 	"pillarbox/internal/metrics"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/mon"
@@ -118,6 +119,7 @@ func (d *monitorDaemon) serve(ctx context.Context) (err error) {
 		})
 		return nil
 	})
+	g.Go(func() error { healthlog.Watch(ctx, opt.Log, m.Status); return nil })
 	if opt.HasBackupJob != nil {
 		g.Go(func() error { shipping.ExpectBackups(ctx, m.S3Client(), opt.HasBackupJob, opt.Log); return nil })
 	}

@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
 	{"cachefs/stack"},
 	{
-		"cachefs/mailstore", "internal/accountkeys", "internal/detector", "internal/doveadm", "internal/gateway", "internal/giveup", "internal/health", "internal/image",
+		"cachefs/mailstore", "internal/accountkeys", "internal/alert", "internal/detector", "internal/doveadm", "internal/gateway", "internal/giveup", "internal/health", "internal/healthlog", "internal/image",
 		"internal/mailimport", "internal/migration", "internal/monop", "internal/monrebuild", "internal/mountpoint", "internal/poolmove", "internal/trash", "internal/uidskip",
 	},
 	{"internal/adminapi", "internal/datadir", "internal/failover", "internal/metrics", "internal/service", "internal/offsite", "cmd/internal"},

@@ -57,7 +57,9 @@ func Work(ctx context.Context, opt MountOptions, link *supervisor.Link) (err err
 	for {
 		stopTiering := m.startTiering(ctx)
 		stopExpecting := m.expectBackups(ctx)
+		stopLogging := m.logHealth(ctx)
 		reload, err := m.wait(ctx, signals)
+		stopLogging()
 		stopExpecting()
 		stopTiering()
 		if !reload {
