@@ -19,6 +19,7 @@ var harmless = map[string]string{
 		host ls, help, version`,
 	"it changes settings or credentials, which hold no mail": `doctor, host renumber, reload, upgrade, compression on, compression off, compression enable-base64,
 		quota set, quota rm, quota enable, hashed-homes enable, s3 user create, s3 user suspend, s3 user enable, s3 user rm, s3 key create, s3 key rm,
+		alerts set, alerts check, alerts test,
 		s3 quota set, s3 grant, mon, mon rm, osd rejoin, osd down, osd set-nearfull-ratio, osd set-backfillfull-ratio, osd set-full-ratio, osd set-background-ratio,
 		osd ok-to-stop, host reboot, quota warn, pool create, pool unset, tier rm, set, unset, token create, token rm, join, auth revoke, backup max-age, key encrypt, image map, leave`,
 	"it only adds, and refuses a destination that is in use": `init, migrate, mon rebuild, rescue, trash restore, hold export, image create,

@@ -19,7 +19,7 @@ import (
 func doctorCommand() *cli.Command {
 	return &cli.Command{
 		Name: "doctor", Usage: "check this host and its mail servers, and show how to fix problems", ArgsUsage: " ",
-		Description: "Run it as root on every host. Without --fix, it changes nothing. The exit code is 1 if a check finds a problem or cannot run. The checks are " +
+		Description: "Run it as root on every host. Without --fix, it changes nothing. The exit code is 1 if a check finds a problem or cannot run; a warning does not change it. The checks are " +
 			strings.Join(doctor.Names(), ", ") + ".",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "settings", Value: hostSettingsFile, Usage: "the settings `FILE` of this host's services"},
@@ -108,11 +108,11 @@ func doctorText(report doctor.Report) string {
 	}
 	for _, r := range report.Checks {
 		status, examined := string(r.Status), strings.Join(r.Examined, ", ")
-		if r.Status == doctor.Problem || r.Status == doctor.Unknown {
+		if r.Status == doctor.Problem || r.Status == doctor.Unknown || r.Status == doctor.Warning {
 			status, examined = strings.ToUpper(status), ""
 		}
 		line("", fmt.Sprintf("%-8s %-12s %s", status, r.Name, examined))
-		for _, f := range r.Findings {
+		for _, f := range slices.Concat(r.Findings, r.Warnings) {
 			line("  - ", f.Problem)
 			line("    ", f.Advice)
 			line("    fix: ", f.Fix)

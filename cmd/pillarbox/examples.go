@@ -13,6 +13,7 @@ var examples = map[string][]string{
 		"pillarbox setup --join TOKEN --witness",
 		"pillarbox setup --backup /backup/mail",
 		"pillarbox setup --disk /srv/disk0 --mount /mail --bucket /etc/pillarbox/cloud.json",
+		"pillarbox setup --alert admin@example.net",
 		"pillarbox setup --disk /srv/disk1 --replace osd.3",
 	},
 	"pillarbox host":   {"pillarbox host ls", "pillarbox host reboot --wait 30min", "pillarbox host renumber s2=192.0.2.12", "pillarbox host renumber s1=192.0.2.11 s2=192.0.2.12 s3=192.0.2.13"},
@@ -32,6 +33,10 @@ var examples = map[string][]string{
 	"pillarbox balancer": {
 		"pillarbox balancer status",
 		"pillarbox balancer off",
+	},
+	"pillarbox alerts": {
+		"pillarbox alerts test",
+		"pillarbox alerts set --alert admin@example.net --data /srv/pillarbox",
 	},
 	"pillarbox dashboard": {
 		"pillarbox dashboard /mail",

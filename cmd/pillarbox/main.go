@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"pillarbox/internal/adminapi"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/core/tuning"
+	"pillarbox/internal/service"
 	"pillarbox/internal/version"
 )
 
@@ -37,7 +39,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return exitOK
 	}
 	if line := terminal.OneLine(err); line != "" {
-		fmt.Fprintf(stderr, "pillarbox: %s\n", terminal.Escape(line))
+		fmt.Fprintf(stderr, "%spillarbox: %s\n", service.Priority(stderr, slog.LevelError), terminal.Escape(line))
 	}
 	return exitCode(err)
 }
@@ -54,7 +56,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 		HideVersion:     true,
 		Commands: append([]*cli.Command{
 			withSettings(mountTable, upCommand()), helperCmd(), withSettings(mountTable, mountCommand()), umountCommand(), reloadCommand(), statusCommand(), statsCommand(), topCommand(), profileCommand(), warmupCommand(), skipUIDsCommand(), cacheCommand(), dfCommand(),
-			quotaCommand(), usageCommand(), hashedHomesCommand(),
+			quotaCommand(), usageCommand(), hashedHomesCommand(), alertsCommand(),
 			setupCommand(), retireCommand(), hostCommand(), importCommand(), migrationCommand(), leaveCommand(), benchCommand(), fsckCommand(), helpCommand(), versionCommand(),
 			handingOver("data", initCommand()), withSettings("mon", unprivileged("data", monCommand())), withSettings("osd", unprivileged("data", osdCommand())),
 			handingOver("conf", joinCommand()), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", unprivileged("conf", s3Command())), keyCommand(), destroyKeysCommand(), verifyCommand(),

@@ -29,7 +29,7 @@ func setupCommand() *cli.Command {
 		Name: "setup", Usage: "set up this machine, or add or replace a disk or a server",
 		Description: "Without --join, the first run creates a cluster, or converts the single-node store that --disk names. A machine without --disk becomes a mail host. " +
 			"The command writes /etc/pillarbox/pillarbox.toml, starts the units and waits until all data is in place. It formats nothing. Repeat it after a failure.",
-		Flags: append([]cli.Flag{
+		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "join", Usage: "join a cluster with a one-time `TOKEN`; - reads it from standard input"},
 			&cli.StringSliceFlag{Name: "disk", Usage: "store mail in the empty `DIR` on which a disk is mounted; repeat for each disk"},
 			&cli.StringFlag{Name: "mount", Usage: "mount the store on `DIR`"},
@@ -44,20 +44,32 @@ func setupCommand() *cli.Command {
 			&cli.BoolFlag{Name: "allow-uid-reuse", Usage: "with --restore, finish even if some accounts may reuse the IMAP UIDs of lost mail"},
 			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
 			&cli.IntFlag{Name: "volume-depth", Value: node.DefaultVolumeDepth, Usage: "for a new cluster: accounts are the directories `N` levels below the mount point"},
-			&cli.BoolFlag{Name: "force", Usage: "for a trial, accept disks that share a file system or are in memory; with --replace, give up the dead one of a single server's two disks; with --restore, take the bucket from a running store"},
-		}, planFlags()...),
+			&cli.BoolFlag{Name: "force", Usage: "for a trial, accept disks that share a file system, are on the root file system or are in memory; with --replace, give up the dead one of a single server's two disks; with --restore, take the bucket from a running store"},
+		}, destinationFlags(), planFlags()),
 		Action: func(c *cli.Context) error {
 			opt, err := parseSetup(c)
 			if err != nil {
 				return err
 			}
-			plan, err := setup.Prepare(c.Context, setupEnv(c), opt)
+			var plan *setup.Plan
+			if changesOnlyAlerts(c) {
+				plan, err = setup.PrepareAlerts(setupEnv(c), opt.Alerts)
+			} else {
+				plan, err = setup.Prepare(c.Context, setupEnv(c), opt)
+			}
 			if err != nil {
 				return err
 			}
 			return runPlan(c, plan)
 		},
 	}
+}
+
+func changesOnlyAlerts(c *cli.Context) bool {
+	isOther := func(name string) bool {
+		return !slices.Contains([]string{"alert", "heartbeat", "dry-run", "format", "force"}, name)
+	}
+	return (c.IsSet("alert") || c.IsSet("heartbeat")) && !slices.ContainsFunc(c.LocalFlagNames(), isOther)
 }
 
 func retireCommand() *cli.Command {
@@ -84,6 +96,7 @@ func parseSetup(c *cli.Context) (setup.Options, error) {
 		Disks: c.StringSlice("disk"), Mount: c.String("mount"), Witness: c.Bool("witness"), Replace: c.String("replace"),
 		Encrypt: c.Bool("encrypt"), KeyFile: c.String("key-file"), Backup: c.String("backup"), Addr: c.String("addr"), Force: c.Bool("force"),
 		Bucket: c.String("bucket"), Restore: c.Bool("restore"), Adopt: c.Bool("adopt"), AllowUIDReuse: c.Bool("allow-uid-reuse"),
+		Attended: warnsOnTerminal(),
 	}
 	if _, err := operands(c); err != nil {
 		return opt, err
@@ -114,12 +127,17 @@ func parseSetup(c *cli.Context) (setup.Options, error) {
 		}
 		opt.Token = &token
 	}
-	err := cmp.Or(mountpoint.ResolveIfSet(&opt.Mount), mountpoint.ResolveIfSet(&opt.KeyFile), mountpoint.ResolveIfSet(&opt.Backup), mountpoint.ResolveIfSet(&opt.Bucket))
+	alerts, err := parseAlertSettings(c)
+	opt.Alerts = alerts
+	err = cmp.Or(err, mountpoint.ResolveIfSet(&opt.Mount), mountpoint.ResolveIfSet(&opt.KeyFile), mountpoint.ResolveIfSet(&opt.Backup), mountpoint.ResolveIfSet(&opt.Bucket))
 	for i := range opt.Disks {
 		err = cmp.Or(err, mountpoint.ResolveIfSet(&opt.Disks[i]))
 	}
 	return opt, err
 }
+
+// warnsOnTerminal reports whether an admin sees the warnings as they appear.
+func warnsOnTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
 
 // warnBeforeSteps gives an admin at a terminal time to cancel. A prompt would stop scripts that run on one.
 func warnBeforeSteps(c *cli.Context, warnings []string) error {
@@ -129,7 +147,7 @@ func warnBeforeSteps(c *cli.Context, warnings []string) error {
 			return err
 		}
 	}
-	if len(warnings) == 0 || c.Bool("dry-run") || !term.IsTerminal(int(os.Stderr.Fd())) {
+	if len(warnings) == 0 || c.Bool("dry-run") || !warnsOnTerminal() {
 		return nil
 	}
 	progressLines(c)(fmt.Sprintf("Nothing has changed yet. Starting in %d seconds; press Ctrl-C to cancel.", seconds))

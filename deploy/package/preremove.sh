@@ -17,10 +17,10 @@ fi
 # Ansible leaves compiled plugins there when root runs the playbooks.
 rm -rf /usr/share/pillarbox/ansible/filter_plugins/__pycache__
 
-units="pillarbox-backup.timer pillarbox-dashboard.service pillarbox-mount.service pillarbox-s3.service pillarbox-ship.service pillarbox-replicate.service pillarbox-mon.service"
+units="pillarbox-alerts.timer pillarbox-backup.timer pillarbox-dashboard.service pillarbox-mount.service pillarbox-s3.service pillarbox-ship.service pillarbox-replicate.service pillarbox-mon.service"
 if [ -d /run/systemd/system ]; then
 	# shellcheck disable=SC2086
-	systemctl stop $units pillarbox-backup.service 'pillarbox-osd@*.service' || true
+	systemctl stop $units pillarbox-alerts.service pillarbox-backup.service 'pillarbox-osd@*.service' || true
 fi
 if command -v systemctl >/dev/null; then
 	# shellcheck disable=SC2086

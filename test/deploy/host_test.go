@@ -108,7 +108,7 @@ func (h *host) upload(local, name string) {
 	h.write(name, string(content))
 }
 
-// invocations identifies the current runs of the host's Pillarbox services.
+// invocations identifies the current runs of the host's Pillarbox services, except pillarbox-alerts, which runs every minute.
 func (h *host) invocations() string {
-	return h.run("systemctl show --property Id,InvocationID 'pillarbox-*.service' | sort")
+	return h.run("systemctl show --property Id,InvocationID 'pillarbox-[!a]*.service' | sort")
 }

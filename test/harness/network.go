@@ -168,3 +168,12 @@ func (n *Network) Heal() {
 		}
 	}
 }
+
+// Listen opens a TCP port inside the namespace.
+func (ns *Namespace) Listen(addr string) (l net.Listener, err error) {
+	err = ns.within(func() (err error) {
+		l, err = net.Listen("tcp", addr)
+		return err
+	})
+	return l, err
+}

@@ -20,6 +20,7 @@ type Status string
 const (
 	OK            Status = "ok"
 	Problem       Status = "problem"
+	Warning       Status = "warning" // it does not fail the report
 	Unknown       Status = "unknown" // the check, or a part of it, could not run
 	NotApplicable Status = "n/a"
 	Skipped       Status = "skipped" // at the admin's request
@@ -40,6 +41,7 @@ type Result struct {
 	Name     string    `json:"name"`
 	Status   Status    `json:"status"`
 	Findings []Finding `json:"findings,omitempty"`
+	Warnings []Finding `json:"warnings,omitempty"`
 	Unknown  []string  `json:"unknown,omitempty"`  // why parts of the check could not run
 	Examined []string  `json:"examined,omitempty"` // a check that examined nothing is not OK
 }
@@ -56,6 +58,10 @@ func (r *Result) fix(command, format string, args ...any) {
 
 func (r *Result) advise(advice, format string, args ...any) {
 	r.add(Finding{Problem: fmt.Sprintf(format, args...), Advice: advice})
+}
+
+func (r *Result) warn(advice, format string, args ...any) {
+	r.Warnings = append(r.Warnings, Finding{Problem: fmt.Sprintf(format, args...), Advice: advice})
 }
 
 func (r *Result) examined(format string, args ...any) {
@@ -80,6 +86,8 @@ func (r *Result) status() Status {
 		return Problem
 	case len(r.Unknown) > 0:
 		return Unknown
+	case len(r.Warnings) > 0:
+		return Warning
 	case len(r.Examined) > 0:
 		return OK
 	}
@@ -137,6 +145,7 @@ var checks = []check{
 	{"clock", (*Host).checkClock},
 	{"memory", (*Host).checkMemory},
 	{"fsync", (*Host).checkFsync},
+	{"alerts", (*Host).checkAlerts},
 	{"backups", (*Host).checkBackups},
 	{"key-copies", (*Host).checkKeyCopies},
 	{"mail-flow", (*Host).checkMailFlow},

@@ -101,9 +101,11 @@ func (p *Plan) Run(ctx context.Context) error {
 	return nil
 }
 
+const healthStep = "wait until the cluster is healthy"
+
 // addHealth ends a change. Warnings that need the admin remain in the result.
 func (p *Plan) addHealth() {
-	p.add("wait until the cluster is healthy", p.awaitHealth)
+	p.add(healthStep, p.awaitHealth)
 }
 
 func (p *Plan) awaitHealth(ctx context.Context) error {

@@ -120,6 +120,11 @@ func (r *removal) addRevocation(prepare action) {
 		if err := prepare(ctx); err != nil {
 			return err
 		}
+		if r.leaving {
+			if err := stopAlerts(ctx); err != nil {
+				return err
+			}
+		}
 		names, err := r.credentials(ctx)
 		r.warnOfJobs(names)
 		for _, name := range names {

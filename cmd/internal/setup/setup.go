@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/alert"
 	"pillarbox/mon"
 	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
@@ -36,6 +37,8 @@ type Options struct {
 	Adopt         bool   // as in the backup command; without Backup, accept an emptied Bucket
 	AllowUIDReuse bool   // end a restore although some accounts may reuse UIDs
 	Force         bool   // accept disks that are unfit for production, give up the dead one of two disks, and restore a running store
+	Attended      bool   // an admin sees the warnings, and can cancel
+	Alerts        alert.Settings
 }
 
 // machine plans the set-up of this host.
@@ -71,7 +74,7 @@ func Prepare(ctx context.Context, env Env, opt Options) (*Plan, error) {
 		}
 		for _, stage := range []action{
 			m.awaitJoins, m.findStore, m.checkRestore, m.findCluster, m.chooseDisks, m.chooseRemoval, m.checkDisks, m.findBrokenPair, m.chooseAddresses, m.checkPorts,
-			m.findBucket, m.chooseKey, m.findLostStore, m.chooseBucket, m.chooseReshipping, m.chooseMount, m.chooseBackup,
+			m.findBucket, m.chooseKey, m.findLostStore, m.chooseBucket, m.chooseReshipping, m.chooseMount, m.chooseBackup, m.checkAlerts, m.checkSystemDisk,
 		} {
 			if err := stage(ctx); err != nil {
 				return err
@@ -211,6 +214,19 @@ func (m *machine) checkDisks(ctx context.Context) error {
 		}
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// checkSystemDisk refuses a disk that may never have been mounted, unless an admin can act on the warning.
+func (m *machine) checkSystemDisk(context.Context) error {
+	if m.opt.Attended || m.opt.Force || m.opt.Witness {
+		return nil
+	}
+	for _, d := range m.newDisks() {
+		if device(d.dir) == device("/") {
+			return fault.Usage.Errorf("%s is on the root file system; mount its disk or, to keep mail on the system disk, add --force", d.dir)
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"pillarbox/cmd/internal/serviceuser"
+	"pillarbox/internal/alert"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon/member"
@@ -84,10 +85,16 @@ func (m *machine) addSteps(ctx context.Context) {
 		m.addMonitor()
 	}
 	m.addBackup()
-	m.addHealth()
+	m.add(healthStep, func(ctx context.Context) error {
+		if err := m.awaitHealth(ctx); err != nil || m.opt.Token == nil || m.opt.Alerts.To != nil {
+			return err
+		}
+		return m.inheritAlerts(ctx) // the plan cannot list it, because only a member may read the destinations
+	})
 	if m.opt.Restore {
 		m.add("record the end of the restore", m.endRestore)
 	}
+	m.addAlerts(m.alertSite(), m.opt.Alerts)
 	onlyJobs := (m.opt.Backup != "" || m.opt.Bucket != "") && len(m.opt.Disks) == 0
 	if m.founding || m.opt.Token != nil || len(m.newDisks()) == 0 && m.opt.Replace == "" && !onlyJobs {
 		m.add("create a token for the next machine", func(ctx context.Context) error {
@@ -107,6 +114,9 @@ func (m *machine) addJoin() {
 		dir, name, role = m.host.confDir(mountService), mountService.clientName(m.host.name), "a mail host"
 	}
 	m.add("join the cluster as "+role, func(ctx context.Context) error {
+		if err := alert.Forget(); err != nil {
+			return err
+		}
 		_, err := member.Join(monrpc.WithHostClaim(ctx, m.claim), dir, *m.opt.Token, objstore.OSDInfo{Host: name}, member.Conf{})
 		return err
 	})

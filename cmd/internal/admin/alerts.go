@@ -1,0 +1,63 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"pillarbox/internal/adminapi"
+	"pillarbox/internal/alert"
+	"pillarbox/internal/health"
+	"pillarbox/mon"
+	"pillarbox/objstore/fault"
+)
+
+// ErrNotAdmin is the refusal of OpenForAlerts.
+var ErrNotAdmin = errors.New("alerts need an admin's credentials")
+
+// OpenForAlerts checks a cluster's credentials without a request, which the monitors would count as dropped.
+func (sel Selector) OpenForAlerts() (alert.Store, error) {
+	s, err := Open(sel)
+	if err != nil {
+		return nil, err
+	}
+	dir, err := s.Credentials()
+	if dir != "" && !isAdmin(dir) {
+		err = fmt.Errorf("%w; %s", ErrNotAdmin, RunOnServer)
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return alertStore{s}, nil
+}
+
+// alertStore implements alert.Store.
+type alertStore struct{ *Store }
+
+func (s alertStore) Checks(ctx context.Context) ([]mon.HealthCheck, error) {
+	st, err := s.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.cluster != nil {
+		s.cluster.refresh(ctx)
+	}
+	health.AddEvicted(st, s.DescribeEvicted(ctx, st))
+	s.NameQuotas(ctx, st)
+	_ = s.NameDamage(ctx, st) // the check is then reported without the paths
+	return st.Checks, nil
+}
+
+func (s alertStore) MountChecks(ctx context.Context) (checks []mon.HealthCheck, _ error) {
+	mounts, failures := s.Mounts()
+	if errors.Is(failures, fault.NotRunning) {
+		return nil, nil // the monitors report a missing mount
+	}
+	for _, m := range mounts {
+		st, err := adminapi.Health.Call(ctx, m.Process, adminapi.None{})
+		if failures = errors.Join(failures, err); err == nil {
+			checks = append(checks, st.Checks...)
+		}
+	}
+	return checks, failures
+}

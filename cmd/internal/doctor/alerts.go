@@ -1,0 +1,135 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/alert"
+	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/mailserver/dovecot"
+	"pillarbox/internal/mailserver/postfix"
+	"pillarbox/internal/program"
+)
+
+// checkAlerts only warns, because a site may watch health by other means.
+func (h *Host) checkAlerts(ctx context.Context, r *Result) {
+	sel := admin.Selector{Conf: h.opt.Conf, Log: h.opt.Log}
+	if admin.LacksCredentials(sel.Conf) {
+		i := slices.IndexFunc(h.mounts, func(m *mount) bool { return m.get("data") != "" })
+		if i < 0 {
+			return
+		}
+		sel.Data = h.mounts[i].get("data")
+	}
+	limited, cancel := context.WithTimeout(ctx, timeLimit/3)
+	defer cancel()
+	state, err := alert.Site{Open: sel.OpenForAlerts, Dir: alert.StateDir}.Read(limited)
+	if errors.Is(err, admin.ErrNotAdmin) || r.failed(err) {
+		return
+	}
+	if len(state.Recipients) == 0 {
+		r.warn("Run 'pillarbox setup --alert ADDRESS' (docs/guides/alerts.md), unless Prometheus watches this store.", "Nobody is told when the store fails.")
+		return
+	}
+	for _, recipient := range state.Recipients {
+		r.examined("%s", recipient.To)
+		for _, host := range slices.Sorted(maps.Keys(recipient.Failures)) {
+			r.warn("Correct the cause, and run 'pillarbox alerts test' there.", "An alert is waiting, because %s could not %s.", host, recipient.Failures[host])
+		}
+		if recipient.To.IsURL() {
+			continue
+		}
+		if inside, err := h.deliversToStore(ctx, string(recipient.To)); err != nil {
+			r.warn("Make sure that it is not.", "It is unknown whether the mailbox of %s is in this store: %s.", recipient.To, terminal.OneLine(err))
+		} else if inside {
+			r.warn("Give 'pillarbox setup --alert' an address at another provider, or a URL.", "The mailbox of %s is in this store, so an alert cannot be read during an outage.", recipient.To)
+		}
+	}
+	h.checkAlertTimers(ctx, state, r)
+}
+
+func (h *Host) checkAlertTimers(ctx context.Context, state alert.State, r *Result) {
+	if timer, err := readUnit(ctx, alert.Timer); !r.failed(err) && !timer.running() {
+		r.warn("Run 'systemctl enable --now "+alert.Timer+"'.", "This host sends no alerts, because its timer is off.")
+	}
+	if time.Since(state.Configured) < alert.CheckOverdue {
+		return
+	}
+	const advice = "On each server, run 'pillarbox alerts test' and 'systemctl enable --now " + alert.Timer + "'."
+	maps.DeleteFunc(state.Checked, func(_ string, last time.Time) bool { return time.Since(last) > alert.CheckOverdue })
+	severalServers := slices.ContainsFunc(h.stores(), func(s store) bool { return s.err == nil && len(s.status.Mons) > 1 })
+	switch hosts := slices.Collect(maps.Keys(state.Checked)); {
+	case len(hosts) == 0:
+		r.warn(advice, "No host has checked health for %v.", alert.CheckOverdue)
+	case len(hosts) == 1 && severalServers:
+		r.warn(advice, "Only %s sends alerts, so nobody is told when it fails.", hosts[0])
+	}
+}
+
+// deliversToStore follows an address through Postfix or Exim. It also compares it with the names of some accounts.
+func (h *Host) deliversToStore(ctx context.Context, address string) (bool, error) {
+	if len(h.mounts) == 0 {
+		return false, nil
+	}
+	p, err := h.postfix()
+	if err != nil {
+		return false, err
+	}
+	if p != nil {
+		for _, target := range expandAliases(ctx, p, address) {
+			if route, err := p.Route(ctx, target); err != nil || h.endsInStore(route) {
+				return err == nil, err
+			}
+		}
+	} else if e, err := h.exim(); err != nil {
+		return false, err
+	} else if e != nil {
+		if route, err := e.route(ctx, address); err != nil || h.endsInStore(route) {
+			return err == nil, err
+		}
+	}
+	for _, m := range h.mounts {
+		if !m.mounted {
+			continue
+		}
+		accounts, err := m.accounts()
+		isOwn := func(account string) bool {
+			return strings.EqualFold(dovecot.GuessUser(strings.TrimPrefix(account, m.point+"/")), address)
+		}
+		if err != nil || slices.ContainsFunc(accounts, isOwn) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+func (h *Host) endsInStore(route postfix.Route) bool {
+	switch route.Delivery {
+	case postfix.LMTP, postfix.DovecotLDA:
+		return true
+	case postfix.Maildir, postfix.Mbox:
+		return h.inStore(route.Target)
+	}
+	return false
+}
+
+// expandAliases returns an address and those that Postfix's virtual aliases lead to.
+func expandAliases(ctx context.Context, p postfix.Settings, address string) []string {
+	const limit = 20
+	list := []string{address}
+	for i := 0; i < min(len(list), limit); i++ {
+		for _, table := range postfix.Tables(p["virtual_alias_maps"]) {
+			// It fails if nothing matches. Route reports a table that is broken.
+			out, _ := program.Output(ctx, "postmap", "-q", list[i], strings.TrimPrefix(table, "proxy:"))
+			for _, target := range postfix.Tables(strings.TrimSpace(out)) {
+				list = appendNew(list, target)
+			}
+		}
+	}
+	return list
+}

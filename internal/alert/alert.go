@@ -1,0 +1,234 @@
+// Package alert reports changes of health by mail and HTTP.
+//
+// A timer runs Check on every server. The servers share one State in the monitors: the destinations,
+// the current problems, and the last message to each destination. A server claims a message there,
+// sends it, and only then records it as sent. A claim expires, so a crash can double a message but not lose it.
+//
+// Each server also keeps a copy of the state. Without the monitors it continues alone from that copy,
+// and merges it when they return. A single-node store has only the copy.
+package alert
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"pillarbox/internal/monop"
+	"pillarbox/mon"
+	"pillarbox/objstore"
+)
+
+const (
+	// Timer is the unit that runs Check.
+	Timer = "pillarbox-alerts.timer"
+	// DefaultDelay is the timer's interval, so that the next run confirms a change.
+	DefaultDelay = 55 * time.Second
+	// CheckOverdue is several intervals of the timer.
+	CheckOverdue = 5 * time.Minute
+)
+
+// Store is the store whose health is reported.
+type Store interface {
+	SingleNode() bool
+	// Command sends a command to a cluster's monitors.
+	Command(ctx context.Context, words []string, options map[string]string, reply any) error
+	// Checks returns the health of the whole store.
+	Checks(context.Context) ([]mon.HealthCheck, error)
+	// MountChecks returns the problems of a cluster's mounts on this host, which no monitor knows. With an error, it returns those of the mounts that have responded.
+	MountChecks(context.Context) ([]mon.HealthCheck, error)
+	Close() error
+}
+
+// Site is a host's access to the alerts of its store.
+type Site struct {
+	Open func() (Store, error)
+	Dir  string // normally StateDir
+	Host string
+}
+
+// open returns the host's copy, still to be loaded, and the store. The record is valid even with an error.
+func (s Site) open() (*record, Store, error) {
+	r := &record{dir: s.Dir}
+	if s.Dir == StateDir {
+		r.spare = spareDir
+	}
+	store, err := s.Open()
+	if err == nil && !store.SingleNode() {
+		r.monitors = store.Command
+	}
+	return r, store, err
+}
+
+// lock keeps a check from overwriting new destinations. Without the directory, there is nothing to overwrite.
+func (s Site) lock() (unlock func()) {
+	dir, err := os.Open(s.Dir)
+	if err != nil {
+		return func() {}
+	}
+	_ = syscall.Flock(int(dir.Fd()), syscall.LOCK_EX) // an alert matters more than the lock
+	return func() { _ = dir.Close() }
+}
+
+// Read returns the current state, and changes nothing.
+func (s Site) Read(ctx context.Context) (State, error) {
+	r, store, err := s.open()
+	if err != nil {
+		return State{}, err
+	}
+	defer func() { _ = store.Close() }() // nothing was written
+	if err := r.load(); err != nil || r.monitors == nil {
+		return r.State, err
+	}
+	state, _, err := r.fetch(ctx)
+	if errors.Is(err, objstore.Invalid) { // from a monitor of an older release
+		return r.State, nil
+	}
+	return state, err
+}
+
+// Settings replace the destinations. A nil field leaves them as they are, and an empty one removes them.
+type Settings struct {
+	To        *[]Destination
+	Heartbeat *Destination
+}
+
+// Settings returns the current destinations.
+func (s *State) Settings() Settings {
+	var to []Destination
+	for _, r := range s.Recipients {
+		to = append(to, r.To)
+	}
+	return Settings{&to, &s.Heartbeat}
+}
+
+// Test sends a message from this host to each destination, and one heartbeat.
+func (n Settings) Test(ctx context.Context, host string) (sent []Sent, failures error) {
+	note := func(to Destination, subject string, err error) {
+		if failures = errors.Join(failures, err); err == nil {
+			sent = append(sent, Sent{to.String(), subject})
+		}
+	}
+	if n.To != nil {
+		for _, to := range *n.To {
+			m := testMessage(host)
+			note(to, m.Subject, to.send(ctx, m, true))
+		}
+	}
+	if n.Heartbeat != nil && *n.Heartbeat != "" {
+		note(*n.Heartbeat, "heartbeat", sendHeartbeat(ctx, *n.Heartbeat))
+	}
+	return sent, failures
+}
+
+func (n Settings) apply(s *State) {
+	if !s.Enabled() {
+		*s = State{} // its problems are out of date
+	}
+	s.Configured = time.Now()
+	if n.Heartbeat != nil {
+		s.Heartbeat = *n.Heartbeat
+	}
+	if n.To == nil {
+		return
+	}
+	old := *s
+	s.Recipients = nil
+	for _, to := range *n.To {
+		switch known := old.recipient(to); {
+		case s.recipient(to) != nil:
+		case known != nil:
+			s.Recipients = append(s.Recipients, *known)
+		default:
+			s.Recipients = append(s.Recipients, Recipient{To: to})
+		}
+	}
+}
+
+// Configure stores destinations for the whole site, and refreshes this host's copy.
+func (s Site) Configure(ctx context.Context, n Settings) error {
+	defer s.lock()()
+	r, store, err := s.open()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = store.Close() }() // every response has arrived
+	_ = r.load()                         // this replaces a damaged copy
+	if r.monitors == nil {
+		n.apply(&r.State)
+	} else if err := r.swap(ctx, monop.AlertsSet, n.apply); errors.Is(err, objstore.Invalid) {
+		return fmt.Errorf("upgrade and restart the monitors first: %w", err)
+	} else if err != nil {
+		return err
+	}
+	return r.save()
+}
+
+// Sent describes a message that its destination has accepted.
+type Sent struct {
+	To      string `json:"to"`
+	Subject string `json:"subject"`
+}
+
+// Check reads health once, and sends the messages that are due. It does nothing on a site without destinations.
+func (s Site) Check(ctx context.Context, delay time.Duration) ([]Sent, error) {
+	defer s.lock()()
+	r, store, openErr := s.open()
+	if openErr == nil {
+		defer func() { _ = store.Close() }() // every response has arrived
+	}
+	loadErr := r.load()
+	if r.monitors != nil && !r.Enabled() {
+		if shared, _, err := r.fetch(ctx); err == nil { // otherwise this host has nobody to tell
+			r.State = shared
+		}
+	}
+	if !r.Enabled() {
+		return nil, loadErr
+	}
+	v := view{host: s.Host}
+	if openErr != nil {
+		v.failStore(openErr)
+	} else {
+		v.read(ctx, store)
+	}
+	v.time = time.Now()
+	sent, err := r.report(ctx, v, delay)
+	return sent, errors.Join(err, loadErr)
+}
+
+// report sends the messages that a view makes due. It withholds the heartbeat if one
+// fails, so that the service that expects the heartbeat raises the alarm instead.
+func (r *record) report(ctx context.Context, v view, delay time.Duration) (sent []Sent, _ error) {
+	var due []delivery
+	shareErr := r.update(ctx, func(s *State) { due = s.observe(v, delay) })
+	var sending sync.WaitGroup
+	for i, d := range due {
+		// Direct mail is more often taken for spam, so the other hosts' mail servers get their turn first.
+		direct := d.retry || r.monitors == nil || len(r.Checked) == 1
+		sending.Go(func() { due[i].err = d.to.send(ctx, d.message, direct) })
+	}
+	sending.Wait()
+	var sendErr error
+	for _, d := range due {
+		if sendErr = errors.Join(sendErr, d.err); d.err == nil {
+			sent = append(sent, Sent{d.to.String(), d.Subject})
+		}
+		shareErr = errors.Join(shareErr, r.update(ctx, func(s *State) {
+			if recipient := s.recipient(d.to); recipient != nil {
+				recipient.finish(d)
+			}
+		}))
+	}
+	if v.blind {
+		shareErr = nil // it is the problem that the message reports
+	}
+	saveErr := r.save()
+	if sendErr == nil {
+		sendErr = sendHeartbeat(ctx, r.Heartbeat)
+	}
+	return sent, errors.Join(sendErr, shareErr, saveErr)
+}

@@ -1,0 +1,60 @@
+package alert
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/mail"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// sendTimeout bounds the delivery of one message to one destination.
+const sendTimeout = 45 * time.Second
+
+// Destination is a mail address or an HTTP URL. A URL may hold a secret, so print it only through String.
+type Destination string
+
+// ParseDestination checks a destination. Its error does not quote the text.
+func ParseDestination(text string) (Destination, error) {
+	d := Destination(text)
+	if d.IsURL() {
+		if u, err := url.Parse(text); err == nil && u.Hostname() != "" && (u.Scheme == "http" || u.Scheme == "https") {
+			return d, nil
+		}
+	} else if a, err := mail.ParseAddress(text); err == nil && a.Address == text && !strings.Contains(text, "/") {
+		return d, nil
+	}
+	return "", errors.New("must be a mail address such as admin@example.net, or a URL that begins with https:// or http://")
+}
+
+// IsURL tells a URL from a mail address.
+func (d Destination) IsURL() bool { return strings.Contains(string(d), "://") }
+
+// String returns a mail address, or the scheme and host of a URL.
+func (d Destination) String() string {
+	if !d.IsURL() {
+		return string(d)
+	}
+	u, err := url.Parse(string(d))
+	if err != nil {
+		return "an invalid URL"
+	}
+	return u.Scheme + "://" + u.Host + "/..."
+}
+
+// send delivers a message. With direct, mail may bypass a local mail server that has failed.
+func (d Destination) send(ctx context.Context, m message, direct bool) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	if d.IsURL() {
+		err = post(ctx, d, m)
+	} else {
+		err = sendMail(ctx, string(d), m, direct)
+	}
+	if err != nil {
+		return fmt.Errorf("send to %s: %w", d, err)
+	}
+	return nil
+}
