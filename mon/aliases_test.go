@@ -126,6 +126,7 @@ var (
 		HighVolume     objstore.VolumeID
 		HighInode      objstore.Ino
 		NearQuotas     []NearQuota
+		Restoring      []objstore.Ino
 	}{})
 	_ = ScrubReport(struct {
 		Ended       time.Time

@@ -31,12 +31,12 @@ import (
 	"pillarbox/internal/core/wallclock"
 	"pillarbox/objstore"
 	"pillarbox/osd/domains"
+	"pillarbox/osd/internal/accountwatch"
 	"pillarbox/osd/internal/closed"
 	"pillarbox/osd/internal/compare"
 	"pillarbox/osd/internal/engine"
 	"pillarbox/osd/internal/fsck"
 	"pillarbox/osd/internal/ingest"
-	"pillarbox/osd/internal/quotawatch"
 	"pillarbox/osd/internal/replica"
 	"pillarbox/osd/internal/transfer"
 	"pillarbox/osd/reap"
@@ -98,7 +98,7 @@ type Options struct {
 
 	// ExpireTrash removes trash entries when their retention ends. Tools that check or
 	// restore a store leave it off, because they need a state that does not change.
-	// It also starts the check behind NearQuotas.
+	// It also starts the check behind NearQuotas and Restoring.
 	ExpireTrash bool
 
 	// Keep, of a store that is shipped outside, is the position in the log from
@@ -158,7 +158,7 @@ type OSD struct {
 	scrubber *scrub.Scrubber
 	lost     *closed.Counter
 	domains  *domains.Cache
-	quotas   *quotawatch.Watcher
+	watched  *accountwatch.Watcher
 	clock    *wallclock.Clock
 	meter    *activity.Meter
 
@@ -221,7 +221,7 @@ func assemble(opt Options) *OSD {
 
 	clock, alone := clockwork.NewRealClock(), !o.topology.distributed()
 	o.domains = domains.New(o.loadDomain)
-	o.quotas = newQuotaWatcher(o)
+	o.watched = newAccountWatcher(o)
 	o.lost = &closed.Counter{Replicas: o.replicas, Map: o.Map, Log: o.log, Accounts: func(pg uint32) ([]objstore.VolumeID, error) {
 		return o.ledAccounts(pg, o.inBackground)
 	}}
@@ -295,7 +295,7 @@ func (o *OSD) start(ctx context.Context, removing []engine.Span) error {
 	}
 	o.spawn(o.eng.RunRecount, o.eng.RunCompaction, o.eng.Eraser().Run, o.eng.RunConversion, o.clock.Run)
 	if o.opt.ExpireTrash {
-		o.spawn(o.expirer.Run, o.quotas.Run)
+		o.spawn(o.expirer.Run, o.watched.Run)
 	}
 	o.spawn(o.topology.loops()...)
 	return nil

@@ -97,7 +97,7 @@ func Report(ctx context.Context, o *osd.OSD) mon.Report {
 	r.Closed, r.ClosedUnknown = o.ClosedAccounts()
 	r.HighVolume, r.HighInode = o.HighIDs()
 	r.ScrubOverdue, r.Version = p.Overdue(time.Now()), version.String()
-	r.TierStalled = o.TierStalled(st)
+	r.TierStalled, r.Restoring = o.TierStalled(st), o.Restoring()
 	for _, q := range o.NearQuotas() {
 		r.NearQuotas = append(r.NearQuotas, mon.NearQuota(q))
 	}

@@ -113,7 +113,10 @@ func (p *plan) checkClosed() error {
 // createClosed is the plan's first write. If it fails, everything stays in the trash, so that no dbox is split.
 func (p *plan) createClosed(ctx context.Context) {
 	for _, path := range slices.Sorted(maps.Keys(p.closed)) { // Dovecot too begins with an mdbox's folders
-		err := p.ensure(ctx, p.closed[path])
+		err := p.markClosed(ctx)
+		if err == nil {
+			err = p.ensure(ctx, p.closed[path])
+		}
 		if err == nil && !p.DryRun {
 			err = p.markSelection(ctx, path)
 		}
@@ -125,6 +128,23 @@ func (p *plan) createClosed(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// markClosed tells health about a closed directory in a live account. A closed account needs no mark.
+func (p *plan) markClosed(ctx context.Context) error {
+	if p.DryRun || p.closed[p.target] != nil || exists(p.target, lostgroup.ClosedMark) {
+		return nil
+	}
+	return p.seq.createMark(ctx, p.target, lostgroup.ClosedMark)
+}
+
+// unmarkClosed also removes the mark of a restore that has failed before it closed a directory.
+func (p *plan) unmarkClosed() error {
+	marked := p.snapshot == nil && !p.To.IsSet() && exists(p.target, lostgroup.ClosedMark)
+	if !marked || slices.ContainsFunc(p.leftClosed, func(path string) bool { return mountpoint.Within(path, p.target) && isClosed(path) }) {
+		return nil
+	}
+	return p.unlink(p.target, lostgroup.ClosedMark)
 }
 
 // makeClosed fails if Dovecot has created the directory since the plan.
@@ -162,7 +182,7 @@ func (p *plan) reopen(ctx context.Context) error {
 		d.users--
 		p.gone.release(d)
 	}
-	return nil
+	return p.unmarkClosed()
 }
 
 // keepsClosed reports whether a dbox lacks a file that a repeated restore could still add.

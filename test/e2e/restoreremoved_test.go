@@ -3,6 +3,8 @@ package e2e
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -64,8 +66,45 @@ func TestAccountFromBackupDefersMail(t *testing.T) {
 	ok(t, "removing the account", os.RemoveAll(home))
 	killOnceCreated(t, home+"/Maildir", append(s.command("restore"), home)...)
 	wantDeferral(t, home)
+	s.awaitClosed(t, home, true)
 	s.restore(t, "It has 500 Maildir messages", home)
 	must(t, vmailID, "touch", home+"/new-mail")
+	s.awaitClosed(t, home, false)
+}
+
+// awaitClosed waits until health names an account, or no longer does.
+func (s backedUpSite) awaitClosed(t *testing.T, home string, closed bool) {
+	t.Helper()
+	harness.Eventually(t, "health shows whether the account is closed", func() bool {
+		out, _ := exec.Command(harness.Binary(t), "health", "detail", s.mail).Output() // a warning changes the exit code
+		if closed {
+			return regexp.MustCompile(filepath.Base(home) + `.? is closed`).Match(out)
+		}
+		return strings.Contains(string(out), "HEALTH_") && !strings.Contains(string(out), "RESTORE_UNFINISHED")
+	})
+}
+
+func TestHealthNamesClosedDbox(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	home := s.account(t, "example.org", "alice", vmailID)
+	box := home + "/sdbox"
+	must(t, vmailID, "sh", "-ec", `mkdir -p "$0"; for n in $(seq 1000); do echo text >"$0"/u.$n; done`, box+"/mailboxes/INBOX/dbox-Mails")
+	ok(t, "removing the dbox", os.RemoveAll(box))
+	killOnceCreated(t, box+"/mailboxes", "trash", "restore", home)
+	s.awaitClosed(t, home, true)
+	harness.Run(t, "trash", "restore", home)
+	s.awaitClosed(t, home, false)
+}
+
+func TestRemovalEndsUnfinishedRestore(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	home := s.writeInbox(t, "alice", 500)
+	s.backUp(t)
+	ok(t, "removing the account", os.RemoveAll(home))
+	killOnceCreated(t, home+"/Maildir", append(s.command("restore"), home)...)
+	s.awaitClosed(t, home, true)
+	ok(t, "removing the closed account", os.RemoveAll(home))
+	s.awaitClosed(t, home, false)
 }
 
 // killOnceCreated runs a command until a path exists.

@@ -145,13 +145,13 @@ func (s *Store) NameDamage(ctx context.Context, st *mon.Status) error {
 // NameQuotas adds the paths of accounts and domains to a result of Health. While the OSDs
 // do not respond, it leaves their inode numbers.
 func (s *Store) NameQuotas(ctx context.Context, st *mon.Status) {
-	if s.cluster == nil || len(st.NearQuotas) == 0 { // a single-node store names them itself
+	if s.cluster == nil || !health.ListsAccounts(st) { // a single-node store names them itself
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, adminapi.HealthTimeout)
 	defer cancel()
 	if tree, err := s.cluster.connect(ctx); err == nil {
-		health.NameQuotas(ctx, st, tree.Client)
+		health.NameAccounts(ctx, st, tree.Client)
 		_ = tree.Close() // nothing was written
 	}
 }

@@ -92,7 +92,7 @@ func (s *Store) serverFailure() error {
 func (s *Store) healthDetail(ctx context.Context) *mon.Status {
 	st := s.health(ctx)
 	health.NameDamage(ctx, st, s.FS)
-	health.NameQuotas(ctx, st, s.FS)
+	health.NameAccounts(ctx, st, s.FS)
 	health.AddEvicted(st, health.EvictedAccounts(st).Describe(ctx, s.FS))
 	return st
 }

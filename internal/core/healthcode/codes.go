@@ -150,6 +150,11 @@ var codes = []section{
 				"[restore or remove each](../guides/recovery.md#a-group-has-lost-all-replicas) before the mail queue expires. " +
 				"The code is a brief warning while a new leader checks its accounts.",
 		}, {
+			code: RestoreUnfinished, severity: Warn,
+			advice: "A restore keeps a removed account closed until all of it is back. If no `pillarbox restore` or `pillarbox trash restore` " +
+				"is running, [repeat the command](../guides/restore.md#choose-the-path) before the mail queue expires. " +
+				"If you have removed the closed directory instead, delete the account's file `.temp.pillarbox-restore.closed`.",
+		}, {
 			code: PGDegraded, severity: Warn,
 			advice: "Replicas are missing or catching up. Avoid restarts, and follow `pillarbox status -w`. If it stalls, look for " +
 				"`noout`, `norecover`, and down or full OSDs.",

@@ -50,6 +50,7 @@ const (
 	PoolUnknown         objstore.HealthCode = "POOL_UNKNOWN"
 	PoolUnrestorable    objstore.HealthCode = "POOL_UNRESTORABLE"
 	QuotaNearFull       objstore.HealthCode = "QUOTA_NEARFULL"
+	RestoreUnfinished   objstore.HealthCode = "RESTORE_UNFINISHED"
 	ScrubOverdue        objstore.HealthCode = "SCRUB_OVERDUE"
 	SingleCopy          objstore.HealthCode = "SINGLE_COPY"
 	SiteSuperseded      objstore.HealthCode = "SITE_SUPERSEDED"

@@ -26,6 +26,9 @@ func DefersMail(a objstore.Attr) bool {
 	return a.Mode&(DefersMode|0o077) == DefersMode && a.Uid == 0 && a.Ino.IsVolumeRoot()
 }
 
+// ClosedMark is a file at the top of an account in which a restore has closed a directory.
+const ClosedMark = ".temp.pillarbox-restore.closed"
+
 // Record is the latest loss of some volumes. The zero value means that there was none.
 type Record objstore.LostGroup
 

@@ -23,8 +23,8 @@ type NearQuota struct {
 
 func (q NearQuota) isDomain() bool { return q.Dir.Volume() == objstore.RootVolume }
 
-// Describe returns a line for health. The monitors know no path, and pass "".
-func (q NearQuota) Describe(path string) string {
+// describe returns a line for health. The monitors know no path; see health.NameAccounts.
+func (q NearQuota) describe() string {
 	kind, unit := "account", "bytes"
 	if q.isDomain() {
 		kind = "domain"
@@ -32,7 +32,7 @@ func (q NearQuota) Describe(path string) string {
 	if q.Files {
 		unit = "files"
 	}
-	return fmt.Sprintf("the %s %s has used %d %% of its quota of %s", kind, cmp.Or(path, fmt.Sprint("with inode ", uint64(q.Dir))), q.Percent, unit)
+	return fmt.Sprintf("the %s with inode %d has used %d %% of its quota of %s", kind, uint64(q.Dir), q.Percent, unit)
 }
 
 // CheckQuotas raises QUOTA_NEARFULL for domains, and optionally for accounts.
@@ -58,7 +58,7 @@ func CheckQuotas(st *Status, withAccounts bool) {
 	}
 	var detail []string
 	for _, q := range list {
-		detail = append(detail, q.Describe(""))
+		detail = append(detail, q.describe())
 	}
 	st.NearQuotas = list
 	Note(st, healthcode.QuotaNearFull, summary, detail)

@@ -93,7 +93,8 @@ type Report struct {
 	HighVolume objstore.VolumeID `json:"high_volume,omitempty"`
 	HighInode  objstore.Ino      `json:"high_inode,omitempty"`
 
-	NearQuotas []NearQuota `json:"near_quotas,omitempty"` // the fullest; absent up to release 0.5
+	NearQuotas []NearQuota    `json:"near_quotas,omitempty"` // the fullest; absent up to release 0.5
+	Restoring  []objstore.Ino `json:"restoring,omitempty"`   // some of the accounts that a restore has closed
 }
 
 // MaxDamaged is the most files that a Report lists.

@@ -180,6 +180,7 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 	st.checkTrash()
 	st.checkIDs()
 	st.checkClosedAccounts()
+	st.checkRestores()
 	st.checkLostGroups(cm, availability == healthcode.Confirmed)
 	Note(st, healthcode.PGInconsistent, plural.Word(len(differ), "%d placement group with replicas that differ", "%d placement groups with replicas that differ"), differ)
 	NoteAt(st, objstore.PGAvailability, availability, plural.Word(len(unknown), "volume availability is reduced or unknown (%d reason)", "volume availability is reduced or unknown (%d reasons)"), unknown)

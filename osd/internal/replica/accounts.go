@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
@@ -16,6 +17,8 @@ type Account struct {
 	Trash  volume.TrashSummary
 	Domain objstore.Ino
 	Above  objstore.Ancestors // of Domain
+
+	Restoring bool // a restore has closed the account, or a directory in it
 }
 
 // accountTable caches the summaries of a group's volumes. Followers have one too, so that a new
@@ -83,13 +86,17 @@ func (g *Group) account(vol objstore.VolumeID) (a Account, err error) {
 }
 
 func readAccount(v volume.View, vol objstore.VolumeID) (a Account, _ error) {
-	var errs [4]error
+	var errs [6]error
 	var root objstore.Attr
 	a.Usage, errs[0] = volume.QuotaUsage(v, vol)
 	a.Trash, errs[1] = volume.SummarizeTrash(v, vol)
 	root, errs[2] = volume.GetAttr(v, objstore.VolumeRoot(vol))
 	a.Domain = root.Parent
 	a.Above, errs[3] = volume.AncestorsOf(v, vol)
+	_, errs[4] = volume.Lookup(v, objstore.VolumeRoot(vol), lostgroup.ClosedMark)
+	if errs[4] == nil || lostgroup.DefersMail(root) && !lostgroup.Closed(root) {
+		_, a.Restoring, errs[5] = volume.NeedsName(v, vol) // unless it is removed
+	}
 	return a, errors.Join(slices.DeleteFunc(errs[:], objstore.Gone)...)
 }
 

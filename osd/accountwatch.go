@@ -5,16 +5,19 @@ import (
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/domains"
-	"pillarbox/osd/internal/quotawatch"
+	"pillarbox/osd/internal/accountwatch"
 )
 
 // NearQuota is an account or a domain that has used most of its quota.
-type NearQuota = quotawatch.NearQuota
+type NearQuota = accountwatch.NearQuota
 
 // NearQuotas returns the fullest accounts and domains that the last background check has found.
-func (o *OSD) NearQuotas() []NearQuota { return o.quotas.Near() }
+func (o *OSD) NearQuotas() []NearQuota { return o.watched.Near() }
 
-func newQuotaWatcher(o *OSD) *quotawatch.Watcher {
+// Restoring returns the top directories of some accounts that a restore has closed.
+func (o *OSD) Restoring() []objstore.Ino { return o.watched.Restoring() }
+
+func newAccountWatcher(o *OSD) *accountwatch.Watcher {
 	readDir := func(pg uint32, dir objstore.Ino) (limit quota.Amount, below domains.Listing, err error) {
 		attr, err := view(o, pg, func(v volume.View) (objstore.Attr, error) { return volume.GetAttr(v, dir) })
 		if err == nil {
@@ -25,5 +28,5 @@ func newQuotaWatcher(o *OSD) *quotawatch.Watcher {
 		}
 		return limit, below, err
 	}
-	return &quotawatch.Watcher{Replicas: o.replicas, Map: o.Map, Pace: o.inBackground, ReadDir: readDir, Sum: o.loadDomain, Log: o.log}
+	return &accountwatch.Watcher{Replicas: o.replicas, Map: o.Map, Pace: o.inBackground, ReadDir: readDir, Sum: o.loadDomain, Log: o.log}
 }

@@ -1,7 +1,8 @@
-// Package quotawatch finds the quotas that are nearly full. Every replica checks its accounts, so their
-// warnings outlast a change of leader. The summaries are cached, and only changed accounts are read.
+// Package accountwatch finds the quotas that are nearly full, and the unfinished restores.
+// Every replica checks its accounts, so their warnings outlast a change of leader.
+// The summaries are cached, and only changed accounts are read.
 // The leader of the root volume checks the domains.
-package quotawatch
+package accountwatch
 
 import (
 	"cmp"
@@ -21,8 +22,8 @@ import (
 const (
 	// nearQuotaPercent is the usage from which health warns.
 	nearQuotaPercent = 90
-	// maxNearQuotas limits the accounts, and the domains, in each heartbeat.
-	maxNearQuotas = 20
+	// maxListed limits the accounts, and the domains, in each heartbeat.
+	maxListed = 20
 
 	// The pause between two checks is checkEvery, plus checkPerItem for each account and directory.
 	checkEvery   = 10 * time.Second
@@ -36,7 +37,7 @@ type NearQuota struct {
 	Files   bool // the limit on files is nearer than the limit on bytes
 }
 
-// Watcher checks the quotas of one OSD. Set all its fields before Run.
+// Watcher checks the accounts of one OSD. Set all its fields before Run.
 type Watcher struct {
 	Replicas *replica.Set
 	Map      func() *objstore.Map
@@ -48,6 +49,7 @@ type Watcher struct {
 
 	mu                sync.Mutex // a leaf; only Run writes
 	accounts, domains []NearQuota
+	restoring         []objstore.Ino
 }
 
 // Near returns the fullest domains and accounts of the last check.
@@ -55,6 +57,13 @@ func (w *Watcher) Near() []NearQuota {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Concat(w.domains, w.accounts)
+}
+
+// Restoring returns the top directories of some accounts that a restore has closed.
+func (w *Watcher) Restoring() []objstore.Ino {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clone(w.restoring)
 }
 
 // Run repeats the check until ctx ends.
@@ -65,24 +74,39 @@ func (w *Watcher) Run(ctx context.Context) {
 		wasLeader := led
 		root, err := w.Replicas.Group(w.Map().Group(objstore.RootVolume))
 		led = err == nil && root.Status().Refusal == nil
-		if elected := led && !wasLeader; !w.Map().Allows(objstore.FeatureQuotas) || time.Now().Before(due) && !elected {
+		if elected := led && !wasLeader; time.Now().Before(due) && !elected {
+			w.dropRestored()
 			continue
 		}
-		accounts, items := w.checkAccounts()
+		accounts, restoring, items := w.checkAccounts()
 		var near []NearQuota
-		if led {
+		if led && w.Map().Allows(objstore.FeatureQuotas) {
 			var dirs int
 			near, dirs = w.checkDomains(ctx, root.ID())
 			items += dirs
 		}
 		w.mu.Lock()
 		w.accounts, w.domains = fullest(accounts), fullest(near)
+		w.restoring = restoring
 		w.mu.Unlock()
 		due = time.Now().Add(checkEvery + time.Duration(items)*checkPerItem)
 	}
 }
 
-func (w *Watcher) checkAccounts() (near []NearQuota, checked int) {
+// dropRestored ends a warning without waiting for the next check.
+func (w *Watcher) dropRestored() {
+	rest := slices.DeleteFunc(slices.Clone(w.restoring), func(top objstore.Ino) (restored bool) {
+		if g, err := w.Replicas.Group(w.Map().Group(top.Volume())); err == nil {
+			g.EachAccount([]objstore.VolumeID{top.Volume()}, func(_ objstore.VolumeID, a replica.Account) { restored = !a.Restoring })
+		}
+		return restored
+	})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.restoring = rest
+}
+
+func (w *Watcher) checkAccounts() (near []NearQuota, restoring []objstore.Ino, checked int) {
 	for _, g := range w.Replicas.Hosted() {
 		volumes, err := g.LoadAccounts(w.Pace)
 		if err != nil { // health reports the state of the group
@@ -92,10 +116,13 @@ func (w *Watcher) checkAccounts() (near []NearQuota, checked int) {
 			if vol != objstore.RootVolume {
 				near = appendIfNear(near, objstore.VolumeRoot(vol), a.Usage)
 			}
+			if a.Restoring && len(restoring) < maxListed {
+				restoring = append(restoring, objstore.VolumeRoot(vol))
+			}
 		})
 		checked += len(volumes)
 	}
-	return near, checked
+	return near, restoring, checked
 }
 
 // checkDomains visits the directories of the root volume, which is in group pg. If it cannot read one of them,
@@ -144,5 +171,5 @@ func appendIfNear(list []NearQuota, dir objstore.Ino, u quota.Usage) []NearQuota
 
 func fullest(list []NearQuota) []NearQuota {
 	slices.SortFunc(list, func(a, b NearQuota) int { return cmp.Or(b.Percent-a.Percent, cmp.Compare(a.Dir, b.Dir)) })
-	return slices.Clone(list[:min(len(list), maxNearQuotas)])
+	return slices.Clone(list[:min(len(list), maxListed)])
 }
