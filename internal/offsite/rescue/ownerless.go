@@ -67,6 +67,6 @@ func (all sources) checkOwnerless(ctx context.Context, s *source) error {
 		return nil
 	}
 	return fmt.Errorf("no source has the metadata of %s, which may belong to deleted files or to lost mail; "+
-		"also give %s, or rescue those and repeat this command",
+		"also give %s, or rescue those and repeat this command; if those disks are destroyed, no rescue can use these bodies",
 		plural.Count(s.ownerless, "large body", "large bodies"), strings.Join(absent, ", "))
 }
