@@ -158,6 +158,13 @@ func TestEachChangeIsSentOnce(t *testing.T) {
 	must(t, s.errs)
 }
 
+func TestFullDomainIsNews(t *testing.T) {
+	const account, domain = "the account /a/b has used 91 % of its quota of bytes", "the domain /a has used 90 % of its quota of bytes"
+	s := newTestSite(t)
+	s.expect("HEALTH_WARN QUOTA_NEARFULL", warning("QUOTA_NEARFULL", account))
+	contains(t, s.expect("HEALTH_WARN QUOTA_NEARFULL", warning("QUOTA_NEARFULL", domain, account)), domain)
+}
+
 func TestHarmlessChangesSendNothing(t *testing.T) {
 	s := newTestSite(t)
 	s.store = []mon.HealthCheck{osdDown}

@@ -17,7 +17,7 @@ const (
 	hostRetention = time.Hour
 )
 
-// problem is a health check, or the part of one that concerns one daemon. A second failed
+// problem is a health check, or the part of one that concerns one daemon or domain. A second failed
 // disk is therefore a change, and a new percentage is not.
 type problem struct {
 	mon.HealthCheck
@@ -38,6 +38,8 @@ func (p problem) is(other problem) bool {
 var (
 	daemonCode = regexp.MustCompile(`^(OSD|MON|MOUNT)_`)
 	daemonName = regexp.MustCompile(`\b(osd\.|mon\.|host )[\w.-]*\w`)
+	// An account near its quota, as many sites always have one, must not hide a full domain.
+	domainName = regexp.MustCompile(`^the (domain .*) has used`)
 )
 
 // isRoutine is true while data moves. The balancer causes that, and a fault has a code of its own.
@@ -60,6 +62,8 @@ func problemsOf(checks []mon.HealthCheck, host string) (list []problem) {
 			p := problem{HealthCheck: c, Host: host}
 			if p.Detail = nil; daemonCode.MatchString(c.Code) {
 				p.Daemon = daemonName.FindString(detail)
+			} else if domain := domainName.FindStringSubmatch(detail); domain != nil {
+				p.Daemon = domain[1]
 			}
 			i := slices.IndexFunc(list, p.is)
 			if i < 0 {

@@ -142,9 +142,9 @@ func (s *Store) NameDamage(ctx context.Context, st *mon.Status) error {
 	return nil
 }
 
-// NameQuotas adds the paths of accounts and domains to a result of Health. While the OSDs
+// NameAccounts adds the paths of accounts and domains to a result of Health. While the OSDs
 // do not respond, it leaves their inode numbers.
-func (s *Store) NameQuotas(ctx context.Context, st *mon.Status) {
+func (s *Store) NameAccounts(ctx context.Context, st *mon.Status) {
 	if s.cluster == nil || !health.ListsAccounts(st) { // a single-node store names them itself
 		return
 	}
