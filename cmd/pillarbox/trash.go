@@ -170,7 +170,7 @@ func writeRestored(w io.Writer, r trash.Restored, dryRun bool) error {
 		verb = "to restore"
 	}
 	for _, it := range r.Existing[:min(len(r.Existing), maxSkippedLines)] {
-		_, _ = fmt.Fprintf(w, "skipped %s: it exists\n", terminal.Quote(it.Path))
+		_, _ = fmt.Fprintf(w, "skipped %s: it exists, here or in another folder\n", terminal.Quote(it.Path))
 	}
 	writeMoreSkipped(w, len(r.Existing))
 	for _, it := range r.Failed {

@@ -29,9 +29,11 @@ const closedMode = lostgroup.DefersMode | 0o500
 // NoteClosed is for the dry run of a restore that closes an account.
 const NoteClosed = "Dovecot cannot open a removed account until all of it is back, and defers its new mail until then"
 
-func isClosed(path string) bool {
+func isClosed(path string) bool { return belongsToRoot(path, closedMode) }
+
+func belongsToRoot(path string, mode uint32) bool {
 	a, err := attrOf(path)
-	return err == nil && a.Uid == 0 && a.Mode&^unix.S_ISGID == objstore.ModeDir|closedMode
+	return err == nil && a.Uid == 0 && a.Mode&^unix.S_ISGID == objstore.ModeDir|mode
 }
 
 // planClosed finds the directories to close, and those that an interrupted restore has left closed.

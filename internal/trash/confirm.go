@@ -94,7 +94,9 @@ func (r *restore) finishAll(ctx context.Context) error {
 	}
 	_, accounts, err := r.rootTree(ctx)
 	for _, a := range accounts {
-		err = errors.Join(err, r.finish(ctx, r.To.Account(a.top.path)))
+		if !r.refused[a.top.path] {
+			err = errors.Join(err, r.finish(ctx, r.To.Account(a.top.path)))
+		}
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -72,6 +73,9 @@ func (m *Mount) readSelection(ctx context.Context, dir, name string) (s selectio
 
 // checkLeftClosed refuses a restore that would open a directory before all of it is back.
 func (r *restore) checkLeftClosed(ctx context.Context, t *tree) error {
+	if t.volume != objstore.RootVolume && !r.To.IsSet() && belongsToRoot(t.top.path, lostgroup.DefersMode|0o700) {
+		return errors.New("an unfinished 'pillarbox restore' from a backup keeps the account closed; repeat that command first")
+	}
 	for _, d := range append([]*directory{t.top}, t.dirs...) {
 		if t.volume == objstore.RootVolume || !isClosed(d.path) {
 			continue
@@ -92,6 +96,10 @@ func (r *restore) checkLeftClosed(ctx context.Context, t *tree) error {
 		r.leftClosed = append(r.leftClosed, d.path)
 	}
 	return nil
+}
+
+func (r *restore) isLeftClosed(path string) bool {
+	return slices.ContainsFunc(r.leftClosed, func(top string) bool { return mountpoint.Within(path, top) && isClosed(top) })
 }
 
 // covers reports whether a selection has all entries that another has within a directory.

@@ -69,11 +69,14 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	if err != nil {
 		return nil, err
 	}
+	vacated := vacatedFolders(files, returned)
 	for _, f := range files {
 		j := &job{file: f, dir: f.dir.path, name: f.Name}
 		switch {
 		case returned[f] != nil:
 			j.err = returned[f]
+		case vacated(f.dir):
+			j.err = unix.EEXIST
 		case r.To.IsSet() && !f.isMessage():
 			j.err = errDboxElsewhere
 		case f.isMessage():
@@ -91,7 +94,7 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	}
 	// The directories of S3 uploads are of no use without their parts.
 	p.dirs = slices.DeleteFunc(dirs, func(d *directory) bool {
-		return d.finished || unneeded[d] || blocked(d) || strings.Contains(d.path, "/.s3/uploads/")
+		return d.finished || unneeded[d] || blocked(d) || vacated(d) || strings.Contains(d.path, "/.s3/uploads/")
 	})
 	p.planClosed()
 	return p, p.adopt()

@@ -138,11 +138,16 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	if reused {
 		doubt = r.checkReusedName(top.path)
 	}
+	hasReturned := r.account != nil && r.account.path == top.path && r.account.removed() && !r.account.replaced
 	r.named[top.path] = true
 	r.seq.NeedsSpace = r.held // otherwise each batch frees its entries
 	p, err := r.newPlan(ctx, t, files, dirs)
 	if err != nil {
 		return refuse(err)
+	}
+	if hasReturned && slices.ContainsFunc(p.jobs, func(j *job) bool { return errors.Is(j.err, errDboxConflict) }) {
+		return refuse(fmt.Errorf("the account has returned as of its last removal; the dbox of its removal at %s stays in the trash, because it has the same file names",
+			time.Unix(0, top.deleted).Format(time.DateTime)))
 	}
 	home, err := p.planHome(ctx)
 	if err != nil {

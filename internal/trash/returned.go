@@ -2,6 +2,8 @@ package trash
 
 import (
 	"context"
+	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,12 +20,13 @@ type messageID struct {
 	size uint64
 }
 
-// liveCopy is a message of a live account.
+// liveCopy is a message that the account has, or that the plan adds.
 type liveCopy struct {
 	folder  string
 	ino     objstore.Ino
 	changed int64
-	from    string // the folder whose entries it stands for, once they have claimed it
+	entry   *file // that the plan restores it from, or nil
+	from    *file // the last entry that it has stood for
 }
 
 func (f *file) isSdboxMessage() bool { return !f.isMessage() && maildir.IsMessagePath(f.path()) }
@@ -39,34 +42,71 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 		return nil, nil
 	}
 	live, err := p.liveCopies(ctx, files)
-	if err != nil || len(live) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	returned := map[*file]error{}
+	var kept, emptied []*file // a message that can return to another folder does not also return to Trash
 	for _, f := range files {
-		var copies []*liveCopy
-		if f.isMessage() {
-			copies = live[messageID{placeOf(f.path()).name, f.Attr.Size}]
-		} else if f.isSdboxMessage() {
-			guid, err := p.sdboxGUID(ctx, f)
-			copies, returned[f] = live[messageID{name: guid}], err
+		if isTrashFolder(p.tree.top.path, f.folder().path) {
+			emptied = append(emptied, f)
+		} else {
+			kept = append(kept, f)
 		}
-		folder := f.folder().path
-		if slices.ContainsFunc(copies, func(c *liveCopy) bool { return c.folder == folder || c.from == folder }) {
+	}
+	returned := map[*file]error{}
+	for _, f := range append(kept, emptied...) {
+		var id messageID
+		if f.isMessage() {
+			id = messageID{placeOf(f.path()).name, f.Attr.Size}
+		} else if f.isSdboxMessage() {
+			id.name, returned[f] = p.sdboxGUID(ctx, f)
+		}
+		if id.name == "" || returned[f] != nil {
+			continue
+		}
+		folder, copies := f.folder().path, live[id]
+		if slices.ContainsFunc(copies, func(c *liveCopy) bool { return c.entry == nil && c.folder == folder }) {
 			returned[f] = unix.EEXIST
 		} else if i := slices.IndexFunc(copies, func(c *liveCopy) bool { return p.standsFor(c, f) }); i >= 0 {
-			returned[f], copies[i].from = unix.EEXIST, folder
+			returned[f], copies[i].from = unix.EEXIST, f
 			p.note(noteMoved)
+		} else {
+			live[id] = append(copies, &liveCopy{folder: folder, ino: f.Ino, changed: math.MaxInt64, entry: f})
 		}
 	}
 	return returned, nil
+}
+
+// vacatedFolders finds the deleted folders whose messages are all elsewhere, as after a restore and a rename.
+func vacatedFolders(files []*file, returned map[*file]error) (vacated func(*directory) bool) {
+	folders := map[*directory]bool{}
+	for _, f := range files {
+		d := f.folder()
+		if f.isSdboxMessage() {
+			d = d.parent
+		}
+		if _, seen := folders[d]; !seen && errors.Is(returned[f], unix.EEXIST) {
+			folders[d] = f.dir.removed() && !exists(d.path, ".")
+		}
+	}
+	for _, f := range files {
+		for d := f.dir; d != nil && f.holdsMail() && returned[f] == nil; d = d.parent {
+			delete(folders, d)
+		}
+	}
+	return func(d *directory) bool {
+		name := filepath.Base(d.path)
+		return folders[d] || folders[d.parent] && (maildir.IsPart(name) || name == maildir.DboxMails)
+	}
 }
 
 // standsFor reports whether a copy in another folder is the deleted message itself. A deleted folder
 // gets back the messages that the user also had elsewhere.
 func (p *plan) standsFor(c *liveCopy, f *file) bool {
 	switch {
-	case c.from != "" || c.ino == f.Ino || f.path() == p.Path || isTrashFolder(p.tree.top.path, c.folder):
+	case c.folder == f.folder().path || c.ino == f.Ino || f.path() == p.Path || isTrashFolder(p.tree.top.path, c.folder):
+		return false
+	case areTwins(f, c.entry), areTwins(f, c.from), p.isLeftClosed(c.folder) && c.entry == nil:
 		return false
 	case f.dir.removed():
 		return f.mayFollow(c.changed) && !p.twins.has(f, c.folder)

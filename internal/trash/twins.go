@@ -2,6 +2,7 @@ package trash
 
 import (
 	"slices"
+	"time"
 
 	"pillarbox/objstore"
 )
@@ -16,6 +17,18 @@ type twinGroup struct {
 	restored int
 }
 
+// areTwins reports whether two entries of one message were in two folders at the same time: they are
+// links, or were removed with one tree. Otherwise the newer one may be the restored copy of the older.
+func areTwins(a, b *file) bool {
+	if b == nil || a.folder().path == b.folder().path {
+		return false
+	}
+	withTree := func(f *file) bool {
+		return f.dir.removed() && !f.dir.byServer && time.Duration(f.dir.deleted-f.Deleted) <= removalTime
+	}
+	return a.Ino == b.Ino || withTree(a) && withTree(b) && a.dir.removedTop() == b.dir.removedTop()
+}
+
 func findTwins(files []*file) twins {
 	type key struct {
 		name string
@@ -27,7 +40,7 @@ func findTwins(files []*file) twins {
 		if f.isMessage() {
 			k = key{name: placeOf(f.path()).name}
 		}
-		if f.holdsMail() && !hasFolder(copies[k], f.folder().path) {
+		if f.holdsMail() && !slices.ContainsFunc(copies[k], func(other *file) bool { return !areTwins(f, other) }) {
 			copies[k] = append(copies[k], f)
 		}
 	}

@@ -107,6 +107,10 @@ func TestEmptiedMailReturnsOnce(t *testing.T) {
 	s.restore(t, "4 directories", u.home)
 	wantOutput(t, false, "files restored: 0", "trash", "restore", u.home)
 	u.wantTen(t, "Work", "both restores")
+
+	expungeAll(t, c, "Work", 10) // the trash now has each message as a part of both folders
+	wantOutput(t, false, "files restored: 10 ", "trash", "restore", u.home)
+	u.wantTen(t, "Work", "the third restore")
 }
 
 func TestMovedMailReturnsOnce(t *testing.T) {
@@ -140,6 +144,31 @@ func TestMovedMailReturnsOnce(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// TestRenamedFolderReturnsOnce has a folder in the trash under its name before a restore, and then also under a new one.
+func TestRenamedFolderReturnsOnce(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	for _, format := range []string{"maildir", "sdbox"} {
+		t.Run(format, func(t *testing.T) {
+			u := newLayoutUser(t, s.site, "mail_location = "+format+":~/mail")
+			c, conf := u.login(t, u.name, nil), "--dovecot-conf="+u.conf
+			fillFolder(t, c, "Old")
+			selectBox(t, c, "INBOX")
+			s.backUp(t)
+			ok(t, "DELETE", c.Delete("Old").Wait())
+			s.restore(t, "restored 10 messages", conf, u.home)
+			ok(t, "RENAME", c.Rename("Old", "New", nil).Wait())
+			wantOutput(t, false, "files restored: 0", "trash", "restore", conf, u.home)
+			ok(t, "DELETE", c.Delete("New").Wait())
+			for range 2 {
+				harness.Run(t, "trash", "restore", conf, u.home)
+				if old, err := c.List("", "Old", nil).Collect(); err != nil || len(old) > 0 || selectBox(t, c, "New") != 10 {
+					t.Errorf("the mail is not in New alone; Old is listed %d times: %v", len(old), err)
+				}
+			}
+		})
 	}
 }
 

@@ -207,9 +207,9 @@ func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *trash.Snapshot
 			"to merge the mail, restore the new path and give the old one with --account", "old", s.Path, "new", filepath.Join(filepath.Dir(s.Path), renamed))
 	}
 	if m.Folder.IsSet() {
-		return fault.Usage.Errorf("the account %q is missing; restore that path, without --to", s.Path)
+		return fault.Usage.Errorf("the account %q is missing or partly restored; restore that path, without --to", s.Path)
 	} else if !mountpoint.Within(s.Path, m.Mount.Path) {
-		return fault.Usage.Errorf("the account %q is missing; give that path to restore the whole account", s.Path)
+		return fault.Usage.Errorf("the account %q is missing or partly restored; give that path to restore the whole account", s.Path)
 	}
 	size, mail := c.Whole()
 	need := size
