@@ -108,6 +108,7 @@ func TestWalkthroughLeavingSingleNode(t *testing.T) {
 		if !strings.Contains(out, "you can run 'pillarbox leave'") {
 			t.Errorf("the last run prints:\n%s", out)
 		}
+		h.run("pillarbox setup --alert root@localhost; pillarbox leave --dry-run | grep 'turn alerts off'")
 		t.Log(h.run("dpkg --purge pillarbox"))
 	})
 	h.expectNoTrace()

@@ -152,7 +152,9 @@ func TestGrownSiteMigrates(t *testing.T) {
 	kick := fmt.Sprintf(`--kick=doveadm -c %s kick "$1"`, g.servers["s2"].dovecot.conf)
 	g.load.start()
 	g.awaitLoad()
-	back := []string{"migrate", "--back", "--settle=1s", kick, old, s1.mail}
+	wantOutput(t, true, "another host named", "migrate", "--back", "--dry-run", "--only="+homeOf(sieveUser), old, s1.mail)
+	// These servers share the local disk.
+	back := []string{"migrate", "--back", "--force", "--settle=1s", kick, old, s1.mail}
 	for _, user := range []string{sieveUser, mdboxUser, searchUser, publicUser} {
 		back = append(back, "--only="+homeOf(user))
 	}

@@ -49,10 +49,16 @@ func (s *Store) OtherMountHosts(ctx context.Context) (hosts []string, _ error) {
 		return nil, err
 	}
 	clients, err := monop.ClientList.Call(ctx, s.Command, moncmd.None{})
+	namesakes := map[string]bool{} // by address; cloned machines may share their name
 	for _, c := range clients {
 		if isMount := c.Kind == mon.MountClient || c.Kind == mon.UnknownClient; isMount && !c.Revoked && c.Host != self {
 			hosts = append(hosts, cmp.Or(c.Host, c.Addr))
+		} else if isMount && !c.Revoked && c.Connected {
+			namesakes[c.Addr] = true
 		}
+	}
+	if len(namesakes) > 1 {
+		hosts = append(hosts, "another host named "+self)
 	}
 	slices.Sort(hosts)
 	return slices.Compact(hosts), err

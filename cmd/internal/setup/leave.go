@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"pillarbox/cmd/internal/admin"
+	"pillarbox/internal/alert"
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/mailimport"
 	"pillarbox/internal/mailserver/dovecot"
@@ -184,6 +185,9 @@ func (d *departure) addRelease(forced bool) {
 	}
 	for _, file := range dependentFiles() {
 		d.add("remove the mount from "+file, func(context.Context) error { return removeDependency(file) })
+	}
+	if isStore(d.host.settings.Get("mount", "data")) && exists(alert.StateDir) { // a single-node store ends with its mount
+		d.add("turn alerts off", stopAlerts)
 	}
 	d.add("stop and disable the mount", func(ctx context.Context) error {
 		if err := systemctl(ctx, "daemon-reload"); err != nil { // the mail servers would stop with the mount
