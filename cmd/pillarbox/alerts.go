@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -68,22 +69,33 @@ func parseDestinations(values ...string) (list []alert.Destination, _ error) {
 		return nil, nil
 	}
 	for _, value := range values {
-		words := []string{value}
-		if strings.HasPrefix(value, "/") {
-			text, err := os.ReadFile(value)
-			if words = strings.Fields(string(text)); err != nil || len(words) == 0 {
-				return nil, cmp.Or(err, fmt.Errorf("%s is empty", value))
-			}
-		}
-		for _, word := range words {
-			d, err := alert.ParseDestination(word)
-			if err != nil {
-				return nil, err
-			}
+		var more []alert.Destination
+		var err error
+		if value == "off" {
+			err = errors.New("off cannot be combined with a destination")
+		} else if strings.HasPrefix(value, "/") {
+			more, err = alert.ReadDestinations(value)
+		} else if d, bad := alert.ParseDestination(value); bad != nil {
+			err = fmt.Errorf("%w; a file needs its absolute path", bad)
+		} else {
 			list = append(list, d)
+		}
+		if list = append(list, more...); err != nil {
+			return nil, err
 		}
 	}
 	return list, nil
+}
+
+func reviewDestinations(c *cli.Context, s alert.Settings) []string {
+	if s.To == nil {
+		return nil
+	}
+	host, err := inspectHost(c)
+	if err != nil {
+		return []string{"cannot check the addresses of --alert: " + err.Error()}
+	}
+	return host.ReviewDestinations(c.Context, *s.To)
 }
 
 func withAlertSite(run func(*cli.Context, alert.Site) error) cli.ActionFunc {

@@ -91,7 +91,7 @@ func runHealth(c *cli.Context) error {
 			return err
 		}
 		health.AddEvicted(st, s.DescribeEvicted(c.Context, st))
-		s.NameAccounts(c.Context, st)
+		s.NameChecks(c.Context, st)
 		if err := s.NameDamage(c.Context, st); err != nil {
 			return warn(c.App.ErrWriter, "cannot look up the paths of damaged files: "+terminal.OneLine(err))
 		}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -58,6 +59,9 @@ func writeCluster(w io.Writer, st *mon.Status) error {
 	fmt.Fprintf(tw, "osd\t%d: %d up, %d in\n", len(st.OSDs), up, in)
 	for _, v := range slices.Sorted(maps.Keys(versions)) {
 		fmt.Fprintf(tw, "\t%d with version %s\n", versions[v], v)
+	}
+	if down := downDaemons(st); len(down) > 0 {
+		fmt.Fprintf(tw, "down\t%s\n", terminal.Escape(strings.Join(down, ", ")))
 	}
 	if st.Stop != nil {
 		fmt.Fprintf(tw, "stop\t%s\n", terminal.Escape(st.Stop.String()))
@@ -188,4 +192,14 @@ func clusterDF(c *cli.Context) error {
 		}
 		return tw.Flush()
 	})
+}
+
+func downDaemons(st *mon.Status) []string {
+	names := slices.Clone(st.Away)
+	for _, o := range st.OSDs {
+		if !o.Up {
+			names = append(names, fmt.Sprintf("osd.%d on %s", o.ID, o.Host))
+		}
+	}
+	return names
 }

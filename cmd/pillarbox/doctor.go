@@ -67,12 +67,16 @@ func runDoctor(c *cli.Context) error {
 	return nil
 }
 
-func examineHost(c *cli.Context) (*doctor.Host, doctor.Report, error) {
-	host, err := doctor.Inspect(c.Context, doctor.Options{
+func inspectHost(c *cli.Context) (*doctor.Host, error) {
+	return doctor.Inspect(c.Context, doctor.Options{
 		SettingsPath: c.String("settings"), Conf: c.String("conf"), Log: errorLog(c),
 		Load:     func() (*settings.File, error) { return doctorSettings(c) },
 		Validate: func() error { return checkSettingsFile(c, c.String("settings")) },
 	})
+}
+
+func examineHost(c *cli.Context) (*doctor.Host, doctor.Report, error) {
+	host, err := inspectHost(c)
 	if err != nil {
 		return nil, doctor.Report{}, err
 	}

@@ -23,7 +23,7 @@ func lastMailHostFlag() cli.Flag {
 func okToStopCommand() *cli.Command {
 	return onStore(&cli.Command{
 		Name: "ok-to-stop", ArgsUsage: "TARGET...",
-		Usage:       "check that all mail stays available if these hosts or daemons stop together; exit with 11 if not, or if that is unknown",
+		Usage:       "check that all mail stays available if these hosts or daemons stop together; exit with 11 if not, or if the monitors cannot tell",
 		Description: "A TARGET is an OSD (3 or osd.3), a monitor (mon.a), or a host with its OSDs, its monitor and its mounts (s1 or host=s1).",
 		Flags: adminFlags(
 			&cli.BoolFlag{Name: "reserve", Usage: "if the stop is safe, refuse other stops until these daemons have restarted"},

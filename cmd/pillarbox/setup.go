@@ -60,6 +60,7 @@ func setupCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
+			plan.Warnings = append(plan.Warnings, reviewDestinations(c, opt.Alerts)...)
 			return runPlan(c, plan)
 		},
 	}

@@ -66,6 +66,9 @@ func (st mountStatus) healthWord() string {
 	if st.Severity == mon.HealthWarn {
 		return "warning"
 	}
+	if st.Health == "ok" && st.Cluster != nil && st.Cluster.Away {
+		return "unknown"
+	}
 	return st.Health
 }
 

@@ -147,7 +147,7 @@ func TestEachChangeIsSentOnce(t *testing.T) {
 	s.expect("still HEALTH_WARN OSD_NEARFULL", both)
 	both.Severity = mon.HealthErr
 	s.expect("HEALTH_ERR OSD_NEARFULL", both)
-	s.expect("HEALTH_WARN OSD_DOWN", osdDown) // with no recovery between the two
+	s.expect("trouble on s3: HEALTH_WARN OSD_DOWN", osdDown) // with no recovery between the two
 	contains(t, s.expect("recovered"), "OSD_DOWN osd.1")
 	s.now = s.now.Add(remindAfter)
 	s.expect("")
@@ -163,6 +163,7 @@ func TestFullDomainIsNews(t *testing.T) {
 	s := newTestSite(t)
 	s.expect("HEALTH_WARN QUOTA_NEARFULL", warning("QUOTA_NEARFULL", account))
 	contains(t, s.expect("HEALTH_WARN QUOTA_NEARFULL", warning("QUOTA_NEARFULL", domain, account)), domain)
+	s.expect("HEALTH_WARN QUOTA_NEARFULL", warning("QUOTA_NEARFULL", domain, strings.Replace(account, "91", "100", 1)))
 }
 
 func TestHarmlessChangesSendNothing(t *testing.T) {
@@ -177,7 +178,7 @@ func TestHarmlessChangesSendNothing(t *testing.T) {
 	s.expect("HEALTH_WARN OSD_NEARFULL", full)
 	s.expect("", planned) // the stopped OSD does not report its space
 	s.expect("", full)
-	s.expect("HEALTH_WARN OSD_DOWN", osdDown)
+	s.expect("trouble on s3: HEALTH_WARN OSD_DOWN", osdDown)
 }
 
 func TestFailedMessageIsRetried(t *testing.T) {
@@ -190,7 +191,7 @@ func TestFailedMessageIsRetried(t *testing.T) {
 			t.Errorf("%d heartbeats, with the errors: %v", s.heartbeats.Load(), s.errs)
 		}
 		s.status.Store(0)
-		if s.expect("HEALTH_WARN OSD_DOWN", osdDown); s.heartbeats.Load() == 0 {
+		if s.expect("trouble on s3: HEALTH_WARN OSD_DOWN", osdDown); s.heartbeats.Load() == 0 {
 			t.Error("the heartbeat has not resumed")
 		}
 		s.status.Store(status)
@@ -208,14 +209,14 @@ func TestSenderDies(t *testing.T) {
 	if s.run(1); len(s.received) > 0 {
 		t.Error("another host ignores the claim")
 	}
-	s.expect("HEALTH_WARN OSD_DOWN", osdDown)
+	s.expect("trouble on s3: HEALTH_WARN OSD_DOWN", osdDown)
 }
 
 func TestWithoutMonitors(t *testing.T) {
 	const unreachable = "HEALTH_ERR STORE_UNREACHABLE"
 	s := newTestSite(t)
 	s.cut = []string{"s2"}
-	s.expect("HEALTH_WARN OSD_DOWN; "+unreachable, osdDown)
+	s.expect("trouble on s3: HEALTH_WARN OSD_DOWN; "+unreachable, osdDown)
 	s.cut = nil
 	s.expect("recovered")
 
@@ -261,4 +262,16 @@ func FuzzMail(f *testing.F) {
 			t.Errorf("the header is %q, and the body %q", parsed.Header, body)
 		}
 	})
+}
+
+func TestReadDestinations(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "list")
+	for text, want := range map[string]string{
+		"\ufeff# the admins\r\na@example.net # by day\r\nhttps://example.net/#x\r\n": "[a@example.net https://example.net/...] <nil>",
+		"a@example.net\nexample.net/SECRET":                                          "list:2: must be",
+		"# nobody\n":                                                                 "has no destination",
+	} {
+		must(t, os.WriteFile(file, []byte(text), 0o600))
+		contains(t, fmt.Sprint(ReadDestinations(file)), want)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/mail"
 	"net/url"
+	"os"
 	"strings"
 	"time"
 )
@@ -27,6 +28,30 @@ func ParseDestination(text string) (Destination, error) {
 		return d, nil
 	}
 	return "", errors.New("must be a mail address such as admin@example.net, or a URL that begins with https:// or http://")
+}
+
+// ReadDestinations reads a file of destinations. A word that begins with # starts a comment.
+func ReadDestinations(file string) (list []Destination, _ error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
+		for word := range strings.FieldsSeq(line) {
+			if word[0] == '#' {
+				break
+			}
+			d, err := ParseDestination(word)
+			if err != nil {
+				return nil, fmt.Errorf("%s:%d: %w", file, i+1, err)
+			}
+			list = append(list, d)
+		}
+	}
+	if len(list) == 0 {
+		return nil, fmt.Errorf("%s has no destination", file)
+	}
+	return list, nil
 }
 
 // IsURL tells a URL from a mail address.

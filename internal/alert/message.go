@@ -3,6 +3,7 @@ package alert
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -49,6 +50,10 @@ func compose(e event, v view, problems []problem, ended []string) message {
 		return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Code, b.Code)) // HEALTH_ERR sorts first
 	})
 	var paragraphs []string
+	failed := failedHosts(problems)
+	if failed != "" {
+		paragraphs = append(paragraphs, "Services are down on "+failed+". First check that machine's power, network and services. The other problems may end with this one.")
+	}
 	for _, p := range problems {
 		if !slices.Contains(m.Codes, p.Code) {
 			m.Codes = append(m.Codes, p.Code)
@@ -70,12 +75,28 @@ func compose(e event, v view, problems []problem, ended []string) message {
 	default:
 		paragraphs = append(paragraphs, "The store is healthy.")
 	}
+	if failed != "" {
+		subject = "trouble on " + failed + ": " + subject
+	}
 	if e == eventReminder {
 		subject = "still " + subject
 	}
 	m.setSubject(subject)
 	m.Text = strings.Join(paragraphs, "\n\n") + "\n"
 	return m
+}
+
+var downOnHost = regexp.MustCompile(` on host ([\w.-]+) is down`)
+
+// failedHosts lists the hosts on which an OSD or a mount is down.
+func failedHosts(problems []problem) string {
+	var hosts []string
+	for _, p := range problems {
+		if found := downOnHost.FindStringSubmatch(strings.Join(p.Detail, "\n")); found != nil && daemonCode.MatchString(p.Code) {
+			hosts = union(hosts, found[1:])
+		}
+	}
+	return strings.Join(hosts, ", ")
 }
 
 // describe gives the cause and the remedy of all problems with the code of first.

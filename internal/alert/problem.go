@@ -38,8 +38,8 @@ func (p problem) is(other problem) bool {
 var (
 	daemonCode = regexp.MustCompile(`^(OSD|MON|MOUNT)_`)
 	daemonName = regexp.MustCompile(`\b(osd\.|mon\.|host )[\w.-]*\w`)
-	// An account near its quota, as many sites always have one, must not hide a full domain.
-	domainName = regexp.MustCompile(`^the (domain .*) has used`)
+	// An account near its quota, as many sites always have one, must not hide a domain or a full account.
+	quotaLine = regexp.MustCompile(`^the ((domain|account) .*) has used (\d+) %`)
 )
 
 // isRoutine is true while data moves. The balancer causes that, and a fault has a code of its own.
@@ -62,8 +62,10 @@ func problemsOf(checks []mon.HealthCheck, host string) (list []problem) {
 			p := problem{HealthCheck: c, Host: host}
 			if p.Detail = nil; daemonCode.MatchString(c.Code) {
 				p.Daemon = daemonName.FindString(detail)
-			} else if domain := domainName.FindStringSubmatch(detail); domain != nil {
-				p.Daemon = domain[1]
+			} else if quota := quotaLine.FindStringSubmatch(detail); quota != nil && quota[3] == "100" {
+				p.Daemon = "full " + quota[1]
+			} else if quota != nil && quota[2] == "domain" {
+				p.Daemon = quota[1]
 			}
 			i := slices.IndexFunc(list, p.is)
 			if i < 0 {

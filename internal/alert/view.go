@@ -78,7 +78,7 @@ func remedy(code string, singleNode bool) string {
 		return "Find the cause with `journalctl -e -u pillarbox-mount`, and run `systemctl restart pillarbox-mount`."
 	case code == codeUnreachable:
 		return "Start the servers that are down, check the network, and run `pillarbox doctor`. " +
-			"If this machine has left the store for good, delete " + StateDir + " on it."
+			"If this machine has left the store for good, delete its state directory, normally " + StateDir + "."
 	}
 	return health.Remedy(code, singleNode)
 }

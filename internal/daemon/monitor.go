@@ -119,7 +119,7 @@ func (d *monitorDaemon) serve(ctx context.Context) (err error) {
 		})
 		return nil
 	})
-	g.Go(func() error { healthlog.Watch(ctx, opt.Log, m.Status); return nil })
+	g.Go(func() error { logHealth(ctx, opt.Log, m); return nil })
 	if opt.HasBackupJob != nil {
 		g.Go(func() error { shipping.ExpectBackups(ctx, m.S3Client(), opt.HasBackupJob, opt.Log); return nil })
 	}
@@ -186,4 +186,14 @@ func joinMonitor(ctx context.Context, opt MonitorOptions) (*member.Conf, error) 
 		return nil, err
 	}
 	return member.Join(ctx, opt.Dir, token, objstore.OSDInfo{}, member.Conf{Addr: opt.Addr, PeerAddr: peerAddr})
+}
+
+func logHealth(ctx context.Context, log *slog.Logger, m *mon.Monitor) {
+	healthlog.Watch(ctx, log, func(ctx context.Context) (*mon.Status, error) {
+		st, err := m.Status(ctx)
+		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, objstore.Unavailable) {
+			err = fmt.Errorf("no quorum of monitors has responded; 'pillarbox status' shows which are down: %w", err)
+		}
+		return st, err
+	})
 }

@@ -43,7 +43,7 @@ func (s alertStore) Checks(ctx context.Context) ([]mon.HealthCheck, error) {
 		s.cluster.refresh(ctx)
 	}
 	health.AddEvicted(st, s.DescribeEvicted(ctx, st))
-	s.NameAccounts(ctx, st)
+	s.NameChecks(ctx, st)
 	_ = s.NameDamage(ctx, st) // the check is then reported without the paths
 	return st.Checks, nil
 }

@@ -13,6 +13,7 @@ import (
 	"pillarbox/internal/health"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/mon"
+	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -105,6 +106,7 @@ type ClusterHealth struct {
 	Health  string            `json:"health,omitempty"` // as in mon.Status; "" if it is unknown
 	Checks  []mon.HealthCheck `json:"checks,omitempty"`
 	Unknown string            `json:"unknown,omitempty"` // why Health is missing
+	Away    bool              `json:"-"`                 // the monitors have not responded
 
 	Pending []objstore.Shortening `json:"pending_retentions,omitempty"`
 }
@@ -120,7 +122,9 @@ func (s *Store) ClusterHealth(ctx context.Context) *ClusterHealth {
 	ctx, cancel := context.WithTimeout(ctx, clusterHealthTimeout)
 	defer cancel()
 	st, err := s.Status(ctx)
-	if err != nil {
+	if errors.Is(err, monrpc.ErrAway) { // the time was too short to ask each monitor
+		return &ClusterHealth{Away: true, Unknown: "no quorum of monitors has responded; 'pillarbox health' gives the cause"}
+	} else if err != nil {
 		return &ClusterHealth{Unknown: terminal.Escape(terminal.OneLine(err))}
 	}
 	return &ClusterHealth{Health: st.Health, Checks: st.Checks, Pending: st.Pending}
@@ -142,9 +146,9 @@ func (s *Store) NameDamage(ctx context.Context, st *mon.Status) error {
 	return nil
 }
 
-// NameAccounts adds the paths of accounts and domains to a result of Health. While the OSDs
+// NameChecks adds the paths of accounts and domains to a result of Health. While the OSDs
 // do not respond, it leaves their inode numbers.
-func (s *Store) NameAccounts(ctx context.Context, st *mon.Status) {
+func (s *Store) NameChecks(ctx context.Context, st *mon.Status) {
 	if s.cluster == nil || !health.ListsAccounts(st) { // a single-node store names them itself
 		return
 	}

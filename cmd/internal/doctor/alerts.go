@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -41,16 +42,53 @@ func (h *Host) checkAlerts(ctx context.Context, r *Result) {
 		for _, host := range slices.Sorted(maps.Keys(recipient.Failures)) {
 			r.warn("Correct the cause, and run 'pillarbox alerts test' there.", "An alert is waiting, because %s could not %s.", host, recipient.Failures[host])
 		}
-		if recipient.To.IsURL() {
-			continue
-		}
-		if inside, err := h.deliversToStore(ctx, string(recipient.To)); err != nil {
-			r.warn("Make sure that it is not.", "It is unknown whether the mailbox of %s is in this store: %s.", recipient.To, terminal.OneLine(err))
-		} else if inside {
-			r.warn("Give 'pillarbox setup --alert' an address at another provider, or a URL.", "The mailbox of %s is in this store, so an alert cannot be read during an outage.", recipient.To)
-		}
+		h.checkDestination(ctx, recipient.To, r)
 	}
 	h.checkAlertTimers(ctx, state, r)
+}
+
+// ReviewDestinations returns warnings about addresses at which nobody may read an alert.
+// A mail server accepts a test message before it knows that.
+func (h *Host) ReviewDestinations(ctx context.Context, list []alert.Destination) (warnings []string) {
+	r := h.runCheck(ctx, check{"alerts", func(h *Host, ctx context.Context, r *Result) {
+		for _, to := range list {
+			h.checkDestination(ctx, to, r)
+		}
+	}})
+	for _, w := range r.Warnings {
+		warnings = append(warnings, w.Problem+" "+w.Advice)
+	}
+	return append(warnings, r.Unknown...)
+}
+
+func (h *Host) checkDestination(ctx context.Context, to alert.Destination, r *Result) {
+	const advice = "Give 'pillarbox setup --alert' an address at another provider, or a URL."
+	if to.IsURL() {
+		return
+	}
+	inside, storeErr := h.deliversToStore(ctx, string(to))
+	refusal, routeErr := h.refusalOf(ctx, string(to))
+	switch err := cmp.Or(storeErr, routeErr); {
+	case err != nil:
+		r.warn("Make sure that it is not.", "It is unknown whether the mailbox of %s is in this store: %s.", to, terminal.OneLine(err))
+	case inside:
+		r.warn(advice, "The mailbox of %s is in this store, so an alert cannot be read during an outage.", to)
+	case refusal != "":
+		r.warn(advice, "Postfix may not deliver alerts to %s, because %s.", to, refusal)
+	}
+}
+
+// refusalOf returns why Postfix would reject or defer an address in one of its own domains.
+func (h *Host) refusalOf(ctx context.Context, address string) (string, error) {
+	p, err := h.postfix()
+	if p == nil || err != nil {
+		return "", err
+	}
+	if own, err := p.Receives(ctx, address); !own || err != nil {
+		return "", err
+	}
+	route, err := p.Route(ctx, address)
+	return route.Reason, err
 }
 
 func (h *Host) checkAlertTimers(ctx context.Context, state alert.State, r *Result) {

@@ -105,13 +105,24 @@ func (h *Host) checkPath(ctx context.Context, s *service, key, path string, r *R
 	}
 }
 
+// checkReachable fails unless a path is known to exist or to be absent.
+func checkReachable(path string) error {
+	if _, err := stat(path); !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.ENOTDIR) {
+		return err
+	}
+	return nil
+}
+
 // denied runs test(1) as a user, so that groups and access control lists count.
 func denied(ctx context.Context, account *syscall.Credential, test, path string, r *Result) bool {
 	cmd := exec.CommandContext(ctx, "test", test, path)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: account}
 	err := cmd.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
-		return true
+		// It also exits with 1 during an outage of the store.
+		if err = checkReachable(path); err == nil {
+			return true
+		}
 	}
 	r.failed(err)
 	return false

@@ -222,6 +222,9 @@ func (t *tracer) traceFile(ctx context.Context, s sample, route postfix.Route) e
 	case slices.ContainsFunc(inboxes, receives):
 		t.arrive(s, route.Target)
 	default:
+		if err := errors.Join(checkReachable(route.Target), checkReachable(inboxes[0])); err != nil {
+			return err
+		}
 		t.result.advise("Correct the wrong path, reload that server, and move any mail that has arrived there.",
 			"%s delivers %s to %s, but Dovecot opens %s.", t.server, s.address, route.Target, inboxes[0])
 	}

@@ -91,6 +91,13 @@ var addressClasses = []addressClass{
 	{"relay_domains", "relay_transport", "relay_recipient_maps"},
 }
 
+// Receives reports whether Postfix is responsible for the domain of an address.
+func (p Settings) Receives(ctx context.Context, address string) (bool, error) {
+	_, domain, _ := strings.Cut(address, "@")
+	class, err := p.classOf(ctx, domain)
+	return class.domains != "", err
+}
+
 func (p Settings) classOf(ctx context.Context, domain string) (addressClass, error) {
 	if domain == "" {
 		return addressClasses[0], nil

@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 )
 
 // raftLogger passes on Raft's warnings and errors only.
@@ -18,7 +19,14 @@ func (l raftLogger) Infof(string, ...any) {}
 
 func (l raftLogger) Warning(v ...any) { l.log.Warn(fmt.Sprint(v...)) }
 
-func (l raftLogger) Warningf(format string, v ...any) { l.log.Warn(fmt.Sprintf(format, v...)) }
+// Warningf demotes the line that every group writes in an outage. Health reports that once.
+func (l raftLogger) Warningf(format string, v ...any) {
+	log := l.log.Warn
+	if strings.HasSuffix(format, "since quorum is not active") {
+		log = l.log.Debug
+	}
+	log(fmt.Sprintf(format, v...))
+}
 
 func (l raftLogger) Error(v ...any) { l.log.Error(fmt.Sprint(v...)) }
 
