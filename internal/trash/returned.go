@@ -65,7 +65,7 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 			continue
 		}
 		folder, copies := f.folder().path, live[id]
-		if slices.ContainsFunc(copies, func(c *liveCopy) bool { return c.entry == nil && c.folder == folder }) {
+		if slices.ContainsFunc(copies, f.isInItsFolderAs) {
 			returned[f] = unix.EEXIST
 		} else if i := slices.IndexFunc(copies, func(c *liveCopy) bool { return p.standsFor(c, f) }); i >= 0 {
 			returned[f], copies[i].from = unix.EEXIST, f
@@ -98,6 +98,16 @@ func vacatedFolders(files []*file, returned map[*file]error) (vacated func(*dire
 		name := filepath.Base(d.path)
 		return folders[d] || folders[d.parent] && (maildir.IsPart(name) || name == maildir.DboxMails)
 	}
+}
+
+// isInItsFolderAs reports whether a copy makes the entry superfluous in its own folder. An sdbox folder
+// can hold a message twice: as links, or as files that were both removed with the folder.
+func (f *file) isInItsFolderAs(c *liveCopy) bool {
+	if c.folder != f.folder().path || c.entry == nil {
+		return c.folder == f.folder().path
+	}
+	removedTogether := c.entry.dir == f.dir && f.wentWithDir()
+	return c.ino != f.Ino && !removedTogether
 }
 
 // standsFor reports whether a copy in another folder is the deleted message itself. A deleted folder

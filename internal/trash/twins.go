@@ -23,10 +23,12 @@ func areTwins(a, b *file) bool {
 	if b == nil || a.folder().path == b.folder().path {
 		return false
 	}
-	withTree := func(f *file) bool {
-		return f.dir.removed() && !f.dir.byServer && time.Duration(f.dir.deleted-f.Deleted) <= removalTime
-	}
+	withTree := func(f *file) bool { return f.wentWithDir() && !f.dir.byServer }
 	return a.Ino == b.Ino || withTree(a) && withTree(b) && a.dir.removedTop() == b.dir.removedTop()
+}
+
+func (f *file) wentWithDir() bool {
+	return f.dir.removed() && time.Duration(f.dir.deleted-f.Deleted) <= removalTime
 }
 
 func findTwins(files []*file) twins {

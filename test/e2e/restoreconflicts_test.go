@@ -90,6 +90,13 @@ func TestSdboxFromTrashAndBackup(t *testing.T) {
 	s.restore(t, "restored 0 messages; already present: 20", conf, u.home)
 	u.wantTen(t, "Work", "both restores")
 	u.wantTen(t, "Old", "both restores", "Tax")
+
+	c = u.login(t, u.name, nil)
+	expungeAll(t, c, "Work", 10)
+	s.restore(t, "restored 10 messages", conf, u.home)
+	expungeAll(t, c, "Work", 10) // the trash now has each message under two file names
+	wantOutput(t, false, "files restored: 10 ", "trash", "restore", conf, u.home)
+	u.wantTen(t, "Work", "two expunges")
 }
 
 func TestEmptiedMailReturnsOnce(t *testing.T) {

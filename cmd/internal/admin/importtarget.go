@@ -51,9 +51,11 @@ func (s *Store) OtherMountHosts(ctx context.Context) (hosts []string, _ error) {
 	clients, err := monop.ClientList.Call(ctx, s.Command, moncmd.None{})
 	namesakes := map[string]bool{} // by address; cloned machines may share their name
 	for _, c := range clients {
-		if isMount := c.Kind == mon.MountClient || c.Kind == mon.UnknownClient; isMount && !c.Revoked && c.Host != self {
+		switch isMount := c.Kind == mon.MountClient || c.Kind == mon.UnknownClient; {
+		case !isMount || c.Revoked:
+		case c.Host != self:
 			hosts = append(hosts, cmp.Or(c.Host, c.Addr))
-		} else if isMount && !c.Revoked && c.Connected {
+		case c.Connected:
 			namesakes[c.Addr] = true
 		}
 	}
