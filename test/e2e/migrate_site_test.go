@@ -152,7 +152,9 @@ func TestGrownSiteMigrates(t *testing.T) {
 	kick := fmt.Sprintf(`--kick=doveadm -c %s kick "$1"`, g.servers["s2"].dovecot.conf)
 	g.load.start()
 	g.awaitLoad()
-	wantOutput(t, true, "another host named", "migrate", "--back", "--dry-run", "--only="+homeOf(sieveUser), old, s1.mail)
+	if out, err := g.Try("s1", "migrate", "--back", "--dry-run", "--only="+homeOf(sieveUser), old, s1.mail); err == nil || !strings.Contains(out+err.Error(), "another host named") {
+		t.Errorf("a move back beside a second mail host: %v\n%s", err, out)
+	}
 	// These servers share the local disk.
 	back := []string{"migrate", "--back", "--force", "--settle=1s", kick, old, s1.mail}
 	for _, user := range []string{sieveUser, mdboxUser, searchUser, publicUser} {

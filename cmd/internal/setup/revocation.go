@@ -133,6 +133,9 @@ func (r *removal) addRevocation(prepare action) {
 			}
 			r.Revoked = append(r.Revoked, name)
 		}
+		if err == nil && len(r.Checks) > 0 && !r.isSelf() { // health has expected the machine's mount until now
+			return r.awaitHealth(ctx)
+		}
 		return err
 	})
 }
