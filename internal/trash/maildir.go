@@ -121,7 +121,7 @@ var errEmptied = errors.New("an empty file has replaced the message; restore it 
 // planMessage chooses the folder and the name of a message. Its flags may differ from those of a message that exists.
 func (r *restore) planMessage(ctx context.Context, j *job) error {
 	// The leader takes the unlink of a slow move for a deletion.
-	if j.Attr.Nlink > 0 && !j.file.dir.removed() && !r.To.IsSet() && r.Path != j.path() {
+	if j.Attr.Nlink > 0 && !j.wentWithDir && !r.To.IsSet() && r.Path != j.path() {
 		r.note(noteMoved)
 		return unix.EEXIST
 	}

@@ -51,6 +51,10 @@ type plan struct {
 	dirs   []*directory // to create even if no job needs them
 	rights []*directory // existing folders that get their rights back
 
+	// formerNames has the entries that slow moves have left under other Maildir names. They leave the
+	// trash with their message, because its restored copy shares neither their name nor their inode.
+	formerNames map[*file][]*file
+
 	user   *doveadm.User // nil unless the check has found one
 	quotas doveadm.Quotas
 }
@@ -58,7 +62,7 @@ type plan struct {
 // newPlan changes nothing. Files and dirs are the selected ones.
 func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*directory) (*plan, error) {
 	r.folders, r.claimed, r.made, r.account = map[string]*folder{}, map[string]bool{}, map[string]bool{}, t.top
-	p := &plan{restore: r, tree: t, target: r.To.Account(t.top.path)}
+	p := &plan{restore: r, tree: t, target: r.To.Account(t.top.path), formerNames: map[*file][]*file{}}
 	r.askLayout(ctx, p.target)
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.total += int64(len(files))

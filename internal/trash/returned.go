@@ -53,7 +53,7 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 			kept = append(kept, f)
 		}
 	}
-	returned := map[*file]error{}
+	returned, lastLink := map[*file]error{}, map[objstore.Ino]*file{}
 	for _, f := range append(kept, emptied...) {
 		var id messageID
 		if f.isMessage() {
@@ -64,12 +64,17 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 		if id.name == "" || returned[f] != nil {
 			continue
 		}
-		folder, copies := f.folder().path, live[id]
+		folder, copies, later := f.folder().path, live[id], lastLink[f.Ino]
+		if later == nil {
+			lastLink[f.Ino] = f
+		}
 		if slices.ContainsFunc(copies, f.isInItsFolderAs) {
 			returned[f] = unix.EEXIST
 		} else if i := slices.IndexFunc(copies, func(c *liveCopy) bool { return p.standsFor(c, f) }); i >= 0 {
 			returned[f], copies[i].from = unix.EEXIST, f
 			p.note(noteMoved)
+		} else if later != nil && !f.wentWithDir {
+			returned[f], p.formerNames[later] = unix.EEXIST, append(p.formerNames[later], f)
 		} else {
 			live[id] = append(copies, &liveCopy{folder: folder, ino: f.Ino, changed: math.MaxInt64, entry: f})
 		}
@@ -85,8 +90,8 @@ func vacatedFolders(files []*file, returned map[*file]error) (vacated func(*dire
 		if f.isSdboxMessage() {
 			d = d.parent
 		}
-		if _, seen := folders[d]; !seen && errors.Is(returned[f], unix.EEXIST) {
-			folders[d] = f.dir.removed() && !exists(d.path, ".")
+		if _, seen := folders[d]; !seen && f.wentWithDir && errors.Is(returned[f], unix.EEXIST) {
+			folders[d] = !exists(d.path, ".")
 		}
 	}
 	for _, f := range files {
@@ -101,22 +106,23 @@ func vacatedFolders(files []*file, returned map[*file]error) (vacated func(*dire
 }
 
 // isInItsFolderAs reports whether a copy makes the entry superfluous in its own folder. An sdbox folder
-// can hold a message twice: as links, or as files that were both removed with the folder.
+// can hold a message twice, which is certain only if both were removed with the folder.
 func (f *file) isInItsFolderAs(c *liveCopy) bool {
 	if c.folder != f.folder().path || c.entry == nil {
 		return c.folder == f.folder().path
 	}
-	removedTogether := c.entry.dir == f.dir && f.wentWithDir()
-	return c.ino != f.Ino && !removedTogether
+	return c.entry.dir != f.dir || !f.wentWithDir
 }
 
 // standsFor reports whether a copy in another folder is the deleted message itself. A deleted folder
 // gets back the messages that the user also had elsewhere.
 func (p *plan) standsFor(c *liveCopy, f *file) bool {
 	switch {
-	case c.folder == f.folder().path || c.ino == f.Ino || f.path() == p.Path || isTrashFolder(p.tree.top.path, c.folder):
+	case c.folder == f.folder().path || f.path() == p.Path || isTrashFolder(p.tree.top.path, c.folder):
 		return false
-	case areTwins(f, c.entry), areTwins(f, c.from), p.isLeftClosed(c.folder) && c.entry == nil:
+	case c.ino == f.Ino: // the leader takes the unlink of a slow move for a deletion
+		return !f.wentWithDir
+	case areTwins(f, c.entry), areTwins(f, c.from), f.wentWithDir && p.isLeftClosed(c.folder) && c.entry == nil:
 		return false
 	case f.dir.removed():
 		return f.mayFollow(c.changed) && !p.twins.has(f, c.folder)

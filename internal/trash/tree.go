@@ -1,9 +1,11 @@
 package trash
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
@@ -11,6 +13,10 @@ import (
 
 // lostDir receives the entries whose directory is unknown, below the account's top.
 const lostDir = "lost+found"
+
+// removalPause is the longest time between two steps of a folder's removal. Nothing else tells
+// these steps from earlier expunges, because Dovecot too empties a folder before it deletes it.
+const removalPause = 10 * time.Second
 
 // directory is a live or a removed directory.
 type directory struct {
@@ -26,9 +32,10 @@ type directory struct {
 	volume    objstore.VolumeID // that has its entries
 	entries   []objstore.TrashID
 	deleted   int64
-	byServer  bool // Dovecot deleted it, or a directory above
-	missing   bool // when the restore began to apply its plan
-	unindexed bool // it was restored without its index
+	emptied   int64 // when the first file went with this folder, or 0
+	byServer  bool  // Dovecot deleted it, or a directory above
+	missing   bool  // when the restore began to apply its plan
+	unindexed bool  // it was restored without its index
 	children  []*directory
 	control   []*file // newest first
 	users     int     // children and other files that are still in the trash
@@ -61,7 +68,8 @@ func (d *directory) isMaildir() bool {
 // file is a trash entry that is not a directory.
 type file struct {
 	objstore.TrashEntry
-	dir *directory
+	dir         *directory
+	wentWithDir bool // it was still there when the removal of its directory began
 }
 
 func (f *file) path() string { return filepath.Join(f.dir.path, f.Name) }
@@ -104,13 +112,18 @@ func newTree(vol objstore.VolumeID, entries []objstore.TrashEntry, live map[objs
 				t.dirs, listed[d] = append(t.dirs, d), true
 			}
 		} else if dir := t.resolve(e.Parent); dir != nil && e.Name != "" {
-			t.add(&file{e, dir})
+			t.add(&file{TrashEntry: e, dir: dir})
 		}
 	}
 	return t
 }
 
+// add takes the files newest first.
 func (t *tree) add(f *file) {
+	nextStep := min(f.dir.deleted, cmp.Or(f.folder().emptied, f.dir.deleted))
+	if f.dir.removed() && time.Duration(nextStep-f.Deleted) <= removalPause {
+		f.wentWithDir, f.folder().emptied = true, f.Deleted
+	}
 	if f.Name == maildir.KeywordsFile {
 		f.dir.keywords = append(f.dir.keywords, f)
 	}

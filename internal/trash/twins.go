@@ -2,7 +2,6 @@ package trash
 
 import (
 	"slices"
-	"time"
 
 	"pillarbox/objstore"
 )
@@ -17,18 +16,14 @@ type twinGroup struct {
 	restored int
 }
 
-// areTwins reports whether two entries of one message were in two folders at the same time: they are
-// links, or were removed with one tree. Otherwise the newer one may be the restored copy of the older.
-func areTwins(a, b *file) bool {
-	if b == nil || a.folder().path == b.folder().path {
+// areTwins reports whether the user had two entries of one message in two folders at the same time.
+// Otherwise the newer one may be the restored copy of the older, or the result of a slow move.
+func areTwins(older, newer *file) bool {
+	if newer == nil || !older.wentWithDir || older.folder().path == newer.folder().path {
 		return false
 	}
-	withTree := func(f *file) bool { return f.wentWithDir() && !f.dir.byServer }
-	return a.Ino == b.Ino || withTree(a) && withTree(b) && a.dir.removedTop() == b.dir.removedTop()
-}
-
-func (f *file) wentWithDir() bool {
-	return f.dir.removed() && time.Duration(f.dir.deleted-f.Deleted) <= removalTime
+	withTree := func(f *file) bool { return f.wentWithDir && !f.dir.byServer }
+	return older.Ino == newer.Ino || withTree(older) && withTree(newer) && older.dir.removedTop() == newer.dir.removedTop()
 }
 
 func findTwins(files []*file) twins {
@@ -48,7 +43,7 @@ func findTwins(files []*file) twins {
 	}
 	all := twins{}
 	for _, files := range copies {
-		if len(files) > 1 && slices.ContainsFunc(files, func(f *file) bool { return f.dir.removed() }) {
+		if len(files) > 1 {
 			g := &twinGroup{files: files}
 			for _, f := range files {
 				all[f] = g

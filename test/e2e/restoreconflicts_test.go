@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/emersion/go-imap/v2"
+	"github.com/emersion/go-imap/v2/imapclient"
 
 	"pillarbox/test/harness"
 )
@@ -203,6 +204,70 @@ func TestCopiesReturnWithTheirFolders(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestSlowlyMovedMailReturnsOnce has moves that leave an entry in the trash, as those of many messages do.
+func TestSlowlyMovedMailReturnsOnce(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	type scenario struct {
+		format, loss string
+		user         layoutUser
+		client       *imapclient.Client
+	}
+	var scenarios []scenario
+	for _, format := range []string{"maildir", "sdbox"} {
+		d := startDovecot(t, &site{base: newBase(t), mail: s.mail, dovecotSettings: "mail_location = " + format + ":~/mail"})
+		for _, loss := range []string{"none", "messages", "source", "target", "account"} {
+			u := layoutUser{d, format + loss + "@layouts.test", s.account(t, "layouts.test", format+loss, vmailID)}
+			c := u.login(t, u.name, nil)
+			fillFolder(t, c, "Work")
+			ok(t, "CREATE", c.Create("Done", nil).Wait())
+			_, err := c.Copy(all(), "Done").Wait()
+			ok(t, "COPY", err)
+			scenarios = append(scenarios, scenario{format, loss, u, c})
+		}
+	}
+	time.Sleep(11 * time.Second)
+	for _, sc := range scenarios {
+		sc.user.doveadm(t, "expunge", "-u", sc.user.name, "mailbox", "Work", "all") // sets no flag T
+		selectBox(t, sc.client, "INBOX")
+	}
+	time.Sleep(11 * time.Second)
+	for _, sc := range scenarios {
+		t.Run(sc.format+"-"+sc.loss, func(t *testing.T) {
+			u, c := sc.user, sc.client
+			if items := listTrash(t, u.home); len(items) < 10 {
+				t.Fatalf("the moves have left only %+v", items)
+			}
+			switch sc.loss {
+			case "messages":
+				expungeAll(t, c, "Done", 10)
+			case "source":
+				ok(t, "DELETE", c.Delete("Work").Wait())
+			case "target":
+				ok(t, "DELETE", c.Delete("Done").Wait())
+			case "account":
+				ok(t, "LOGOUT", c.Logout().Wait())
+				harness.Eventually(t, "the home is removed", func() bool { return os.RemoveAll(u.home) == nil })
+			}
+			for range 2 {
+				harness.Run(t, "trash", "restore", "--dovecot-conf", u.conf, u.home)
+				c = u.login(t, u.name, nil)
+				if done, work := selectBox(t, c, "Done"), selectBox(t, c, "Work"); done != 10 || work != 0 {
+					t.Errorf("Done has %d messages and Work has %d, want 10 and 0", done, work)
+				}
+			}
+		})
+	}
+}
+
+func TestMailMovedUnderAnotherNameReturnsOnce(t *testing.T) {
+	top := newSite(t).account(t, "example.org", "a", vmailID) + "/Maildir"
+	must(t, 0, "sh", "-ec", `mkdir -p "$0"/cur "$0"/.Work/cur; cd "$0"; echo text >cur/1.mx:2,; ln cur/* .Work/cur/2.mx:2,; sleep 11; rm cur/* .Work/cur/*`, top)
+	wantOutput(t, false, "files restored: 1", "trash", "restore", top)
+	if items := listTrash(t, top); len(items) > 0 || !exists(top+"/.Work/cur/2.mx:2,") {
+		t.Errorf("the message is not in its last folder alone; the trash has %+v", items)
 	}
 }
 

@@ -96,6 +96,33 @@ func TestHealthNamesClosedDbox(t *testing.T) {
 	s.awaitClosed(t, home, false)
 }
 
+func TestDboxStaysClosedWhileAFileFails(t *testing.T) {
+	u := newLayoutUser(t, newSite(t), "mail_location = sdbox:~/sdbox")
+	deliver := func(size, wantExit int) {
+		t.Helper()
+		lda := command(vmailID, "/usr/lib/dovecot/dovecot-lda", "-e", "-c", u.conf, "-d", u.name)
+		lda.Stdin = strings.NewReader("Subject: test\n\n" + strings.Repeat("x\n", size/2))
+		if out, err := lda.CombinedOutput(); lda.ProcessState.ExitCode() != wantExit {
+			t.Fatalf("dovecot-lda: %v, want the exit code %d\n%s", err, wantExit, out)
+		}
+	}
+	deliver(100, 0)
+	deliver(200_000, 0)
+	ok(t, "removing the dbox", os.RemoveAll(u.home+"/sdbox"))
+	restore := []string{"trash", "restore", "--dovecot-conf", u.conf, u.home}
+	out, err := command(0, append([]string{"prlimit", "--fsize=100000", harness.Binary(t)}, restore...)...).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "has left the account closed") {
+		t.Fatalf("a restore that cannot write one file: %v\n%s", err, out)
+	}
+	const tempFail = 75
+	deliver(100, tempFail)
+	harness.Run(t, restore...)
+	deliver(100, 0)
+	if n := selectBox(t, u.login(t, u.name, nil), "INBOX"); n != 3 {
+		t.Errorf("the inbox has %d of 3 messages", n)
+	}
+}
+
 func TestRemovalEndsUnfinishedRestore(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
 	home := s.writeInbox(t, "alice", 500)
