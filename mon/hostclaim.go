@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/mon/internal/access"
@@ -48,7 +49,7 @@ func checkClaim(ctx context.Context, m *Monitor, claim HostClaim, tokenHash stri
 		case h.Name != claim.Name:
 		case claim.Replace:
 			replaced = slices.DeleteFunc(h.Credentials, func(name string) bool { return slices.Contains(h.Shared, name) })
-			if err := checkReplaceable(h, replaced, s.Clients); err != nil {
+			if err := checkReplaceable(h, replaced, s.Clients, m.clocks.read(time.Now())); err != nil {
 				return nil, err
 			}
 		case hasName || len(h.Daemons) > 0:
@@ -59,13 +60,19 @@ func checkClaim(ctx context.Context, m *Monitor, claim HostClaim, tokenHash stri
 	return replaced, nil
 }
 
-func checkReplaceable(h moncmd.HostInfo, credentials []string, clients []ClientInfo) error {
+func checkReplaceable(h moncmd.HostInfo, credentials []string, clients []ClientInfo, live []reading) error {
 	if len(h.Daemons) > 0 {
 		return fmt.Errorf("%s is a server; give --disk or --witness, or first run 'pillarbox retire %[1]s' on another server: %w", h.Name, objstore.NotPermitted)
 	}
+	const connected = "%s is still connected from %s; stop its Pillarbox services or, if it has just died, wait two minutes: %w"
 	for _, c := range clients {
 		if c.Connected && !c.Revoked && slices.Contains(credentials, c.Name) {
-			return fmt.Errorf("%s is still connected from %s; stop its Pillarbox services or, if it has just died, wait two minutes: %w", c.Name, c.Addr, objstore.NotPermitted)
+			return fmt.Errorf(connected, c.Name, c.Addr, objstore.NotPermitted)
+		}
+	}
+	for _, r := range live { // another monitor may have yet to record the connection
+		if slices.Contains(credentials, r.Name) {
+			return fmt.Errorf(connected, r.Name, r.Host, objstore.NotPermitted)
 		}
 	}
 	return nil

@@ -72,6 +72,12 @@ func TestSuccessorRevokesMailHost(t *testing.T) {
 		t.Fatalf("replacing a connected host returned %v", err)
 	}
 	disconnect()
+	clock := m.TrackClock(ClockOwner{Name: "client.mx", Host: "mx"})
+	clock.Record(time.Now(), time.Now())
+	if err := joinMailHost(t, m, HostClaim{Name: "mx", Replace: true}); err == nil || !strings.Contains(err.Error(), "still connected") {
+		t.Fatalf("replacing a host that has just connected to another monitor returned %v", err)
+	}
+	clock.Close()
 	must(t, joinMailHost(t, m, HostClaim{Name: "mx", Replace: true}))
 	expect("client.mx")
 	if valid := slices.DeleteFunc(give[[]Credential](t, m, "auth ls"), func(c Credential) bool { return c.State != CredentialValid }); len(valid) != 1 {
