@@ -44,6 +44,19 @@ func TestClientList(t *testing.T) {
 	}
 }
 
+func TestClientListShowsRunningClones(t *testing.T) {
+	m := open(t, t.TempDir())
+	connect := func(addr string) (disconnect func()) {
+		return m.TrackConnection(ClientInfo{Name: "client.mx", Addr: addr, Run: addr, Program: Program{Kind: MountClient, Host: "mx", Place: "/mail"}})
+	}
+	connect("192.0.2.1")() // an earlier address
+	defer connect("192.0.2.2")()
+	defer connect("192.0.2.3")()
+	if list := give[[]ClientInfo](t, m, "client ls"); len(list) != 2 || !list[0].Connected || !list[1].Connected {
+		t.Errorf("client ls shows %+v, want the two running mounts", list)
+	}
+}
+
 func TestOneNameHasLimitedRecords(t *testing.T) {
 	m := open(t, t.TempDir())
 	connect := func(name, host string) {

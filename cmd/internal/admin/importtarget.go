@@ -43,27 +43,32 @@ func (s *Store) HeldPaths(ctx context.Context) (paths []string, _ error) {
 }
 
 // OtherMountHosts implements migration.Options.OtherHosts.
-func (s *Store) OtherMountHosts(ctx context.Context) (hosts []string, _ error) {
+func (s *Store) OtherMountHosts(ctx context.Context) ([]string, error) {
 	self, err := os.Hostname()
 	if err != nil {
 		return nil, err
 	}
 	clients, err := monop.ClientList.Call(ctx, s.Command, moncmd.None{})
-	namesakes := map[string]bool{} // by address; cloned machines may share their name
+	return otherMountHosts(self, clients), err
+}
+
+func otherMountHosts(self string, clients []mon.ClientInfo) (hosts []string) {
+	var namesakes []mon.ClientInfo // cloned machines may share their name
 	for _, c := range clients {
 		switch isMount := c.Kind == mon.MountClient || c.Kind == mon.UnknownClient; {
 		case !isMount || c.Revoked:
 		case c.Host != self:
 			hosts = append(hosts, cmp.Or(c.Host, c.Addr))
-		case c.Connected:
-			namesakes[c.Addr] = true
+		default:
+			elsewhere := func(other mon.ClientInfo) bool { return other.Addr != c.Addr || other.Place == c.Place }
+			if slices.ContainsFunc(namesakes, elsewhere) {
+				hosts = append(hosts, "another host named "+self+" (see 'pillarbox client ls')")
+			}
+			namesakes = append(namesakes, c)
 		}
 	}
-	if len(namesakes) > 1 {
-		hosts = append(hosts, "another host named "+self)
-	}
 	slices.Sort(hosts)
-	return slices.Compact(hosts), err
+	return slices.Compact(hosts)
 }
 
 // HasBackup reports whether the store has any complete backup.

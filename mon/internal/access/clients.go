@@ -16,7 +16,8 @@ import (
 	"pillarbox/mon/internal/db"
 )
 
-// PrefixClient is followed by the certificate's name, a slash, the client's ID and the monitor that had the contact.
+// PrefixClient is followed by the certificate's name, a slash, the client's ID, the monitor that had the contact
+// and the client's address. Readers use only the prefix.
 const PrefixClient = db.PrefixRecord + "client/"
 
 const (
@@ -65,6 +66,12 @@ func (c ClientInfo) id() string {
 	return hex.EncodeToString(sum[:12])
 }
 
+// isCloneOf reports whether two records with one ID come from copies of a machine. A copy that is
+// down cannot be told from an earlier address of the other.
+func (c ClientInfo) isCloneOf(other ClientInfo) bool {
+	return c.Connected && other.Connected && c.Addr != other.Addr && c.Run != other.Run
+}
+
 // ClientList also deletes the records that have passed ClientRetention.
 func (m *Service) ClientList(ctx context.Context, _ moncmd.None) ([]ClientInfo, error) {
 	if err := m.SaveContacts(ctx); err != nil {
@@ -95,9 +102,13 @@ func (m *Service) ReadClients(ctx context.Context, opts ...clientv3.OpOption) (_
 			continue
 		}
 		c.Connected, c.Revoked = c.Connected && age < ContactLost, cm.Revoked.Check(c.Name, c.JoinEpoch) != nil
+		id := c.id()
+		if c.isCloneOf(byID[id]) {
+			id += c.Addr
+		}
 		// A monitor may notice the end of a connection after the client has reached another monitor.
-		if other, ok := byID[c.id()]; !ok || c.Connected && !other.Connected || c.Connected == other.Connected && c.LastContact.After(other.LastContact) {
-			byID[c.id()] = c
+		if other, ok := byID[id]; !ok || c.Connected && !other.Connected || c.Connected == other.Connected && c.LastContact.After(other.LastContact) {
+			byID[id] = c
 		}
 	}
 	list := slices.AppendSeq([]ClientInfo{}, maps.Values(byID))

@@ -80,7 +80,7 @@ func (m *Service) TrackConnection(client ClientInfo) (done func()) {
 	all := &m.contacts
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	c := contactOf(&all.clients, fmt.Sprintf("%s%s/%s-%s", PrefixClient, client.Name, client.id(), m.Member))
+	c := contactOf(&all.clients, fmt.Sprintf("%s%s/%s-%s-%s", PrefixClient, client.Name, client.id(), m.Member, client.Addr))
 	c.value = client
 	c.connections++
 	c.changes++
