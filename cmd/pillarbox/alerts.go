@@ -28,7 +28,8 @@ func alertsCommand() *cli.Command {
 		}, {
 			Name: "set", Usage: "test and save the destinations on a site without systemd",
 			Description: "Then run 'pillarbox alerts check' every minute on each server.",
-			Flags:       append(alertSiteFlags(), destinationFlags()...), Action: withAlertSite(setAlerts),
+			Flags:       append(slices.Concat(alertSiteFlags(), destinationFlags()), &cli.BoolFlag{Name: "force", Usage: "accept an address that Postfix does not know"}),
+			Action:      withAlertSite(setAlerts),
 		}},
 	}
 }
@@ -56,7 +57,8 @@ func parseAlertSettings(c *cli.Context) (s alert.Settings, _ error) {
 	}
 	if c.IsSet("heartbeat") {
 		to, err := parseDestinations(c.String("heartbeat"))
-		if err != nil || len(to) > 1 || len(to) == 1 && !to[0].IsURL() {
+		off, oneURL := len(to) == 0, len(to) == 1 && to[0].IsURL()
+		if usable := off || oneURL; err != nil || !usable {
 			return s, usageError("--heartbeat: must be one URL that begins with https:// or http://, a readable file with one, or off")
 		}
 		s.Heartbeat = new(cmp.Or(to...))
@@ -87,15 +89,22 @@ func parseDestinations(values ...string) (list []alert.Destination, _ error) {
 	return list, nil
 }
 
-func reviewDestinations(c *cli.Context, s alert.Settings) []string {
-	if s.To == nil {
-		return nil
+// reviewDestinations fails for an address that would get no mail, unless force is set.
+func reviewDestinations(c *cli.Context, s alert.Settings, force bool) (warnings []string, _ error) {
+	if s.To == nil || !slices.ContainsFunc(*s.To, func(to alert.Destination) bool { return !to.IsURL() }) {
+		return nil, nil
 	}
 	host, err := inspectHost(c)
-	if err != nil {
-		return []string{"cannot check the addresses of --alert: " + err.Error()}
+	if err == nil && !force {
+		err = host.CheckDeliverable(c.Context, *s.To)
 	}
-	return host.ReviewDestinations(c.Context, *s.To)
+	switch {
+	case err == nil:
+		return host.ReviewDestinations(c.Context, *s.To), nil
+	case force:
+		return []string{"cannot check the addresses of --alert: " + err.Error()}, nil
+	}
+	return nil, fmt.Errorf("--alert: %w; if the address is right, use --force in a command that only sets alerts", err)
 }
 
 func withAlertSite(run func(*cli.Context, alert.Site) error) cli.ActionFunc {
@@ -132,6 +141,13 @@ func setAlerts(c *cli.Context, site alert.Site) error {
 	}
 	if settings == (alert.Settings{}) {
 		return usageError("%s needs --alert or --heartbeat", c.Command.HelpName)
+	}
+	warnings, err := reviewDestinations(c, settings, c.Bool("force"))
+	for _, text := range warnings {
+		err = cmp.Or(err, warn(c.App.ErrWriter, text))
+	}
+	if err != nil {
+		return err
 	}
 	sent, err := settings.Test(c.Context, site.Host)
 	if err == nil {

@@ -44,7 +44,7 @@ func setupCommand() *cli.Command {
 			&cli.BoolFlag{Name: "allow-uid-reuse", Usage: "with --restore, finish even if some accounts may reuse the IMAP UIDs of lost mail"},
 			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
 			&cli.IntFlag{Name: "volume-depth", Value: node.DefaultVolumeDepth, Usage: "for a new cluster: accounts are the directories `N` levels below the mount point"},
-			&cli.BoolFlag{Name: "force", Usage: "for a trial, accept disks that share a file system, are on the root file system or are in memory; with --replace, give up the dead one of a single server's two disks; with --restore, take the bucket from a running store"},
+			&cli.BoolFlag{Name: "force", Usage: "for a trial, accept disks that share a file system, are on the root file system or are in memory; with --replace, give up the dead one of a single server's two disks; with --restore, take the bucket from a running store; with only --alert, accept an address that Postfix does not know"},
 		}, destinationFlags(), planFlags()),
 		Action: func(c *cli.Context) error {
 			opt, err := parseSetup(c)
@@ -60,7 +60,11 @@ func setupCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			plan.Warnings = append(plan.Warnings, reviewDestinations(c, opt.Alerts)...)
+			warnings, err := reviewDestinations(c, opt.Alerts, opt.Force && changesOnlyAlerts(c))
+			if err != nil {
+				return err
+			}
+			plan.Warnings = append(plan.Warnings, warnings...)
 			return runPlan(c, plan)
 		},
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -48,7 +49,6 @@ func (h *Host) checkAlerts(ctx context.Context, r *Result) {
 }
 
 // ReviewDestinations returns warnings about addresses at which nobody may read an alert.
-// A mail server accepts a test message before it knows that.
 func (h *Host) ReviewDestinations(ctx context.Context, list []alert.Destination) (warnings []string) {
 	r := h.runCheck(ctx, check{"alerts", func(h *Host, ctx context.Context, r *Result) {
 		for _, to := range list {
@@ -59,6 +59,21 @@ func (h *Host) ReviewDestinations(ctx context.Context, list []alert.Destination)
 		warnings = append(warnings, w.Problem+" "+w.Advice)
 	}
 	return append(warnings, r.Unknown...)
+}
+
+// CheckDeliverable fails unless Postfix can deliver to each address that is in one of its own domains.
+// A test message does not show that, because sendmail accepts it first.
+func (h *Host) CheckDeliverable(ctx context.Context, list []alert.Destination) error {
+	ctx, cancel := context.WithTimeout(ctx, timeLimit)
+	defer cancel()
+	for _, to := range slices.DeleteFunc(slices.Clone(list), alert.Destination.IsURL) {
+		if refusal, err := h.refusalOf(ctx, string(to)); err != nil {
+			return fmt.Errorf("cannot look up %s in Postfix: %w", to, err)
+		} else if refusal != "" {
+			return fmt.Errorf("mail to %s would not arrive, because %s", to, refusal)
+		}
+	}
+	return nil
 }
 
 func (h *Host) checkDestination(ctx context.Context, to alert.Destination, r *Result) {

@@ -42,6 +42,15 @@ type recipient struct{ address, user, domain string }
 // Route repeats the lookups that Postfix makes for an address, or for the name of a system user.
 // It ignores content filters, access restrictions and .forward files.
 func (p Settings) Route(ctx context.Context, address string) (Route, error) {
+	route, err := p.routeExact(ctx, address)
+	name, _, _ := strings.Cut(address, "@")
+	if extension := strings.IndexAny(name, p["recipient_delimiter"]); extension > 0 && err == nil && route.Delivery == Rejected {
+		return p.routeExact(ctx, name[:extension]+address[len(name):])
+	}
+	return route, err
+}
+
+func (p Settings) routeExact(ctx context.Context, address string) (Route, error) {
 	to := recipient{address: address}
 	to.user, to.domain, _ = strings.Cut(address, "@")
 	if aliased, err := p.isAlias(ctx, "virtual_alias_maps", address, "@"+to.domain); aliased || err != nil {
