@@ -19,15 +19,20 @@ type Destination string
 
 // ParseDestination checks a destination. Its error does not quote the text.
 func ParseDestination(text string) (Destination, error) {
-	d := Destination(text)
-	if d.IsURL() {
-		if u, err := url.Parse(text); err == nil && u.Hostname() != "" && (u.Scheme == "http" || u.Scheme == "https") {
-			return d, nil
-		}
-	} else if a, err := mail.ParseAddress(text); err == nil && a.Address == text && !strings.Contains(text, "/") {
-		return d, nil
+	if isHTTPURL(text) || isBareAddress(text) {
+		return Destination(text), nil
 	}
 	return "", errors.New("must be a mail address such as admin@example.net, or a URL that begins with https:// or http://")
+}
+
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Hostname() != "" && (u.Scheme == "http" || u.Scheme == "https")
+}
+
+func isBareAddress(text string) bool {
+	a, err := mail.ParseAddress(text)
+	return err == nil && a.Address == text && !strings.Contains(text, "/")
 }
 
 // ReadDestinations reads a file of destinations. A word that begins with # starts a comment.

@@ -73,7 +73,8 @@ func newOldPaths(server string, files []string, isOld func(dir string) bool) *ol
 func (o *oldPaths) add(subject, path string) {
 	fixed := fixedPart(path)
 	for dir := fixed; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if o.found[dir] || len(o.mentions[dir]) > 0 && (dir == fixed || o.isOld(dir)) {
+		inFile := len(o.mentions[dir]) > 0 && (dir == fixed || o.isOld(dir))
+		if o.found[dir] || inFile {
 			o.found[dir] = true
 			return
 		}

@@ -113,14 +113,14 @@ func (m *migration) judgeBackups(ctx context.Context, finished bool) (writeErr e
 	} else if m.history.Moving {
 		m.history.Moving, m.history.changed = false, true
 	}
-	if m.WriteBackup != nil && finished && (needed || moved) {
+	if due := finished && (needed || moved); due && m.WriteBackup != nil {
 		m.Progress("writing a backup", 0, 0)
 		if writeErr = m.WriteBackup(ctx); writeErr == nil && err == nil {
 			needed, err = m.NeedsBackup(false)
 			m.report.BackedUp = !needed && err == nil
 		}
 	}
-	if m.report.Retire == Retirable && (writeErr != nil || needed || err != nil) {
+	if covered := writeErr == nil && err == nil && !needed; !covered && m.report.Retire == Retirable {
 		m.report.Retire = AfterBackup
 	}
 	if m.report.Retire != Retirable || m.ReadBackup == nil {

@@ -85,7 +85,8 @@ func PrepareUninstall(ctx context.Context, env Env) (*Plan, error) {
 		}
 		const advice = `see "If you removed the package too early" in docs/guides/leaving.md`
 		unit := mountService.unit()
-		if inUse := active(ctx, unit) || enabled(ctx, unit); !d.bare && (!d.mounted || !inUse) {
+		mountedByUnit := d.mounted && (active(ctx, unit) || enabled(ctx, unit))
+		if !d.bare && !mountedByUnit {
 			if files := dependentFiles(); len(files) > 0 {
 				p.warn("some services cannot start without Pillarbox, because of " + strings.Join(files, ", "))
 			}
