@@ -31,6 +31,7 @@ type (
 	Changed         = status.Changed
 	Status          = status.Status
 	HealthCheck     = status.HealthCheck
+	HealthSubject   = status.HealthSubject
 	OSDStatus       = status.OSDStatus
 	NearQuota       = status.NearQuota
 	TrashReport     = status.TrashReport

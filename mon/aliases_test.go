@@ -182,6 +182,14 @@ var (
 		Summary  string
 		Detail   []string
 		Planned  bool
+		Subjects []HealthSubject
+	}{})
+	_ = HealthSubject(struct {
+		Daemon string
+		Host   string
+		Dir    objstore.Ino
+		Path   string
+		Full   bool
 	}{})
 	_ = OSDStatus(struct {
 		objstore.OSDInfo

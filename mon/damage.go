@@ -94,21 +94,22 @@ func (v *verifier) announcement() string {
 // damage in its files.
 func (m *Monitor) NoteDamage(st *Status) {
 	if err := m.files.damage(); err != nil {
-		noteDamaged(st, []string{err.Error() + "; run 'pillarbox backup' now, because the store may not start again"})
+		noteDamaged(st, []status.Finding{{Text: err.Error() + "; run 'pillarbox backup' now, because the store may not start again"}})
 	}
 }
 
 // noteDamagedMonitors raises MON_DAMAGED for the members of a cluster.
 func noteDamagedMonitors(st *Status, mons map[string]announced) {
-	var detail []string
+	var detail []status.Finding
 	for _, name := range slices.Sorted(maps.Keys(mons)) {
 		if slices.Contains(mons[name].words, wordDamaged) {
-			detail = append(detail, name+" has a damaged file and may not start again; join a new monitor, then remove this one")
+			text := name + " has a damaged file and may not start again; join a new monitor, then remove this one"
+			detail = append(detail, status.Finding{Subject: HealthSubject{Daemon: name}, Text: text})
 		}
 	}
 	noteDamaged(st, detail)
 }
 
-func noteDamaged(st *Status, detail []string) {
-	status.Note(st, healthcode.MonDamaged, plural.Word(len(detail), "%d monitor has damaged files", "%d monitors have damaged files"), detail)
+func noteDamaged(st *Status, detail []status.Finding) {
+	status.NoteFindings(st, healthcode.MonDamaged, plural.Word(len(detail), "%d monitor has damaged files", "%d monitors have damaged files"), detail)
 }

@@ -24,11 +24,12 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	st := status.New(cm, there)
-	var away, ending []string
+	var away []status.Finding
+	var ending []string
 	for _, mon := range cm.Mons {
 		said, ok := mons[mon.Name]
 		if !ok {
-			away = append(away, mon.Name+" at "+mon.Addr+" is down")
+			away = append(away, status.Finding{Subject: HealthSubject{Daemon: mon.Name}, Text: mon.Name + " at " + mon.Addr + " is down"})
 			st.Away = append(st.Away, mon.Name)
 		}
 		if said.unrenewed != "" {
@@ -41,7 +42,7 @@ func (m *Monitor) Status(ctx context.Context) (*Status, error) {
 		}
 	}
 	status.Note(st, objstore.CertEnding, plural.Word(len(ending), "%d certificate is expiring and cannot be renewed", "%d certificates are expiring and cannot be renewed"), ending)
-	status.Note(st, healthcode.MonDown, plural.Word(len(away), "%d monitor down", "%d monitors down"), away)
+	status.NoteFindings(st, healthcode.MonDown, plural.Word(len(away), "%d monitor down", "%d monitors down"), away)
 	noteDamagedMonitors(st, mons)
 	if newest := newerMap(cm, there); newest != nil {
 		status.Note(st, healthcode.MonForgot, "the monitors have an older cluster map than the OSDs (%d reason)", []string{forgotten(cm, newest).Error()})

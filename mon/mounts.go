@@ -31,7 +31,7 @@ func noteMounts(ctx context.Context, m *Monitor, st *Status, cm *objstore.Map) (
 	if err != nil {
 		return nil, err
 	}
-	var detail []string
+	var detail []status.Finding
 	now, live := m.now(), m.clocks.read(time.Now())
 	for _, r := range records {
 		mount, expected := r.Value.Current(cm).ExpectedMount(clients)
@@ -45,9 +45,9 @@ func noteMounts(ctx context.Context, m *Monitor, st *Status, cm *objstore.Map) (
 		if !mount.LastContact.IsZero() {
 			line += "; its last contact was at " + mount.LastContact.Format(time.RFC3339)
 		}
-		down, detail = append(down, r.Value.Name), append(detail, line)
+		down, detail = append(down, r.Value.Name), append(detail, status.Finding{Subject: HealthSubject{Host: r.Value.Name}, Text: line})
 	}
-	status.Note(st, healthcode.MountDown, plural.Word(len(detail), "%d mount down", "%d mounts down"), detail)
+	status.NoteFindings(st, healthcode.MountDown, plural.Word(len(detail), "%d mount down", "%d mounts down"), detail)
 	return down, nil
 }
 

@@ -23,6 +23,7 @@ import (
 	"pillarbox/internal/core/moncmd"
 	"pillarbox/internal/monop"
 	"pillarbox/mon"
+	"pillarbox/objstore"
 )
 
 // testSite runs the checks of several hosts against one record, on a clock of its own.
@@ -135,13 +136,22 @@ func contains(t *testing.T, text string, parts ...string) {
 	}
 }
 
-var osdDown = warning("OSD_DOWN", "osd.1 on host s3 is down")
+// osdWarning takes details about osd.1, osd.2 and so on.
+func osdWarning(code string, detail ...string) mon.HealthCheck {
+	c := warning(code, detail...)
+	for i := range detail {
+		c.Subjects = append(c.Subjects, mon.HealthSubject{Daemon: fmt.Sprint("osd.", i+1), Host: "s3"})
+	}
+	return c
+}
+
+var osdDown = osdWarning("OSD_DOWN", "osd.1 on host s3 is down")
 
 func TestEachChangeIsSentOnce(t *testing.T) {
 	s := newTestSite(t)
-	contains(t, s.expect("HEALTH_WARN OSD_NEARFULL", warning("OSD_NEARFULL", "osd.1 is 86 % full")), "osd.1 is 86", "Remedy: ")
-	s.expect("", warning("OSD_NEARFULL", "osd.1 is 87 % full"))
-	both := warning("OSD_NEARFULL", "osd.1 is 87 % full", "osd.2 is 86 % full")
+	contains(t, s.expect("HEALTH_WARN OSD_NEARFULL", osdWarning("OSD_NEARFULL", "osd.1 is 86 % full")), "osd.1 is 86", "Remedy: ")
+	s.expect("", osdWarning("OSD_NEARFULL", "osd.1 is 87 % full"))
+	both := osdWarning("OSD_NEARFULL", "osd.1 is 87 % full", "osd.2 is 86 % full")
 	contains(t, s.expect("HEALTH_WARN OSD_NEARFULL", both), "osd.1 is 87", "osd.2 is 86")
 	s.now = s.now.Add(remindAfter)
 	s.expect("still HEALTH_WARN OSD_NEARFULL", both)
@@ -159,11 +169,20 @@ func TestEachChangeIsSentOnce(t *testing.T) {
 }
 
 func TestFullDomainIsNews(t *testing.T) {
-	const account, domain = "the account /a/b has used 91 % of its quota of bytes", "the domain /a has used 90 % of its quota of bytes"
+	near := func(subjects ...mon.HealthSubject) mon.HealthCheck {
+		c := warning("QUOTA_NEARFULL")
+		for _, s := range subjects {
+			c.Detail, c.Subjects = append(c.Detail, s.DirName()), append(c.Subjects, s)
+		}
+		return c
+	}
+	account, domain := mon.HealthSubject{Dir: objstore.VolumeRoot(7)}, mon.HealthSubject{Dir: objstore.VolumeRoot(objstore.RootVolume) + 1, Path: "/a"}
 	s := newTestSite(t)
-	s.expect("HEALTH_WARN QUOTA_NEARFULL", warning("QUOTA_NEARFULL", account))
-	contains(t, s.expect("HEALTH_WARN QUOTA_NEARFULL", warning("QUOTA_NEARFULL", domain, account)), domain)
-	s.expect("HEALTH_WARN QUOTA_NEARFULL", warning("QUOTA_NEARFULL", domain, strings.Replace(account, "91", "100", 1)))
+	s.expect("HEALTH_WARN QUOTA_NEARFULL", near(account))
+	s.expect("", near(account, mon.HealthSubject{Dir: objstore.VolumeRoot(8)}))
+	contains(t, s.expect("HEALTH_WARN QUOTA_NEARFULL", near(domain, account)), "domain /a")
+	account.Full = true
+	s.expect("HEALTH_WARN QUOTA_NEARFULL", near(domain, account))
 }
 
 func TestHarmlessChangesSendNothing(t *testing.T) {
@@ -172,7 +191,7 @@ func TestHarmlessChangesSendNothing(t *testing.T) {
 	s.run(1)
 	s.expect("")
 	s.expect("", warning("CHUNKS_MISPLACED", "osd.1"))
-	planned, full := osdDown, warning("OSD_NEARFULL", "osd.1 is 86 % full")
+	planned, full := osdDown, osdWarning("OSD_NEARFULL", "osd.1 is 86 % full")
 	planned.Planned = true
 	s.expect("", planned)
 	s.expect("HEALTH_WARN OSD_NEARFULL", full)

@@ -3,11 +3,11 @@ package alert
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/healthcode"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/mon"
 )
@@ -86,14 +86,13 @@ func compose(e event, v view, problems []problem, ended []string) message {
 	return m
 }
 
-var downOnHost = regexp.MustCompile(` on host ([\w.-]+) is down`)
-
 // failedHosts lists the hosts on which an OSD or a mount is down.
 func failedHosts(problems []problem) string {
 	var hosts []string
 	for _, p := range problems {
-		if found := downOnHost.FindStringSubmatch(strings.Join(p.Detail, "\n")); found != nil && daemonCode.MatchString(p.Code) {
-			hosts = union(hosts, found[1:])
+		isDown := p.Code == string(healthcode.OSDDown) || p.Code == string(healthcode.MountDown)
+		if isDown && len(p.Subjects) > 0 {
+			hosts = union(hosts, []string{terminal.Escape(p.Subjects[0].Host)})
 		}
 	}
 	return strings.Join(hosts, ", ")

@@ -2,7 +2,6 @@ package alert
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -35,12 +34,21 @@ func (p problem) is(other problem) bool {
 	return p.name() == other.name() && p.Severity == other.Severity && p.Host == other.Host
 }
 
-var (
-	daemonCode = regexp.MustCompile(`^(OSD|MON|MOUNT)_`)
-	daemonName = regexp.MustCompile(`\b(osd\.|mon\.|host )[\w.-]*\w`)
-	// An account near its quota, as many sites always have one, must not hide a domain or a full account.
-	quotaLine = regexp.MustCompile(`^the ((domain|account) .*) has used (\d+) %`)
-)
+// partName returns the name of a subject that is a problem of its own, or "". An account near its
+// quota, as many sites always have one, must not hide a domain or a full account.
+func partName(s mon.HealthSubject) string {
+	switch {
+	case s.Daemon != "":
+		return s.Daemon
+	case s.Host != "":
+		return "host " + s.Host
+	case s.Full:
+		return "full " + s.DirName()
+	case s.IsDomain():
+		return s.DirName()
+	}
+	return ""
+}
 
 // isRoutine is true while data moves. The balancer causes that, and a fault has a code of its own.
 func isRoutine(c mon.HealthCheck) bool {
@@ -58,14 +66,11 @@ func problemsOf(checks []mon.HealthCheck, host string) (list []problem) {
 		if len(c.Detail) == 0 {
 			list = append(list, problem{HealthCheck: c, Host: host})
 		}
-		for _, detail := range c.Detail {
+		for n, detail := range c.Detail {
 			p := problem{HealthCheck: c, Host: host}
-			if p.Detail = nil; daemonCode.MatchString(c.Code) {
-				p.Daemon = daemonName.FindString(detail)
-			} else if quota := quotaLine.FindStringSubmatch(detail); quota != nil && quota[3] == "100" {
-				p.Daemon = "full " + quota[1]
-			} else if quota != nil && quota[2] == "domain" {
-				p.Daemon = quota[1]
+			p.Detail, p.Subjects = nil, nil
+			if n < len(c.Subjects) {
+				p.Daemon, p.Subjects = partName(c.Subjects[n]), c.Subjects[n:n+1]
 			}
 			i := slices.IndexFunc(list, p.is)
 			if i < 0 {

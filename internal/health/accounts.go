@@ -2,37 +2,31 @@ package health
 
 import (
 	"context"
-	"regexp"
 	"slices"
-	"strconv"
+	"strings"
 
-	"pillarbox/internal/core/healthcode"
-	"pillarbox/internal/core/terminal"
 	"pillarbox/mon"
 	"pillarbox/objstore"
 )
 
-// NameAccounts replaces the inode numbers in QUOTA_NEARFULL and RESTORE_UNFINISHED with the paths that it can look up.
+// NameAccounts gives the accounts and domains in the checks the paths that it can look up.
 func NameAccounts(ctx context.Context, st *mon.Status, tree objstore.Tree) {
-	name := func(phrase string) string {
-		ino, _ := strconv.ParseUint(withInode.FindStringSubmatch(phrase)[1], 10, 64) // the lookup then fails
-		if path, err := objstore.DirPath(objstore.WithPeek(ctx), tree, objstore.Ino(ino)); err == nil {
-			return terminal.Quote(path)
-		}
-		return phrase
-	}
 	for _, c := range st.Checks {
-		for i := 0; i < len(c.Detail) && listsAccounts(c); i++ {
-			c.Detail[i] = withInode.ReplaceAllStringFunc(c.Detail[i], name)
+		for i, unnamed := range c.Subjects {
+			if !lacksPath(unnamed) {
+				continue
+			}
+			if path, err := objstore.DirPath(objstore.WithPeek(ctx), tree, unnamed.Dir); err == nil {
+				c.Subjects[i].Path = path
+				c.Detail[i] = strings.Replace(c.Detail[i], unnamed.DirName(), c.Subjects[i].DirName(), 1)
+			}
 		}
 	}
 }
-
-var withInode = regexp.MustCompile(`with inode (\d+)`)
 
 // ListsAccounts reports whether NameAccounts has work to do.
-func ListsAccounts(st *mon.Status) bool { return slices.ContainsFunc(st.Checks, listsAccounts) }
-
-func listsAccounts(c mon.HealthCheck) bool {
-	return c.Code == string(healthcode.QuotaNearFull) || c.Code == string(healthcode.RestoreUnfinished)
+func ListsAccounts(st *mon.Status) bool {
+	return slices.ContainsFunc(st.Checks, func(c mon.HealthCheck) bool { return slices.ContainsFunc(c.Subjects, lacksPath) })
 }
+
+func lacksPath(s mon.HealthSubject) bool { return s.Dir != 0 && s.Path == "" }

@@ -165,15 +165,15 @@ func (timers slowTimers) changes(now time.Time, cm *objstore.Map, reports map[in
 func CheckSlow(st *status.Status, cm *objstore.Map, reports map[int]status.Report) {
 	slow, suspects := slowOSDs(cm, reports), checkSuspects(st, cm, reports)
 	checkLoss(st, cm, reports, suspects)
-	var detail []string
+	var detail []status.Finding
 	for _, o := range st.OSDs {
 		if !o.Up || !o.Slow || slow[o.ID] == "" && suspects[o.Host] != "" {
 			continue
 		}
 		line := fmt.Sprintf("osd.%d on host %s %s", o.ID, o.Host, cmp.Or(slow[o.ID], "was slow or unreliable until recently"))
-		detail = append(detail, line+upgradeHint(cm, o.OSDInfo))
+		detail = append(detail, status.AboutOSD(o.OSDInfo, line+upgradeHint(cm, o.OSDInfo)))
 	}
-	status.Note(st, healthcode.OSDSlow, plural.Word(len(detail), "%d OSD is much slower than its peers", "%d OSDs are much slower than their peers"), detail)
+	status.NoteFindings(st, healthcode.OSDSlow, plural.Word(len(detail), "%d OSD is much slower than its peers", "%d OSDs are much slower than their peers"), detail)
 }
 
 // upgradeHint explains why a marked OSD still leads, or returns "".

@@ -22,7 +22,8 @@ func (r *Report) LostChunks() int {
 
 // checkDamage reports lost chunks, and separately those whose state is unknown.
 func (st *Status) checkDamage() {
-	var lost, unrepaired, inconsistent, overdue []string
+	var lost []Finding
+	var unrepaired, inconsistent, overdue []string
 	for _, o := range st.OSDs {
 		r := o.Report
 		if r == nil {
@@ -33,7 +34,7 @@ func (st *Status) checkDamage() {
 			overdue = append(overdue, fmt.Sprintf("osd.%d has not finished its scrub within a week", o.ID))
 		}
 		if n := r.LostChunks(); n > 0 {
-			lost = append(lost, fmt.Sprintf("osd.%d has %s with no good copy on another OSD", o.ID, plural.Count(n, "damaged chunk", "damaged chunks")))
+			lost = append(lost, AboutOSD(o.OSDInfo, fmt.Sprintf("osd.%d has %s with no good copy on another OSD", o.ID, plural.Count(n, "damaged chunk", "damaged chunks"))))
 		}
 		if n := r.Bad - r.LostChunks(); n > 0 {
 			unrepaired = append(unrepaired, fmt.Sprintf("osd.%d has %s not known to be lost: %s", o.ID, plural.Count(n, "unreadable chunk that is", "unreadable chunks that are"), r.whyUnrepaired()))
@@ -41,7 +42,7 @@ func (st *Status) checkDamage() {
 	}
 	Note(st, healthcode.VolumeInconsistent, "scrub found errors in directories or inodes (findings: %d)", inconsistent)
 	Note(st, healthcode.ScrubOverdue, "scrubs take longer than their interval (OSDs: %d)", overdue)
-	Note(st, healthcode.OSDScrubErrors, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)
+	NoteFindings(st, healthcode.OSDScrubErrors, plural.Word(len(lost), "%d OSD has damaged chunks", "%d OSDs have damaged chunks"), lost)
 	Note(st, healthcode.ChunksUnrepaired, plural.Word(len(unrepaired), "%d OSD has chunks that await repair", "%d OSDs have chunks that await repair"), unrepaired)
 }
 

@@ -10,14 +10,14 @@ import (
 // checkQuarantine names the OSDs that have replaced a damaged database. Recovery can be
 // over in seconds, so the warning lasts until the admin removes the damaged files.
 func (st *Status) checkQuarantine() {
-	var replaced []string
+	var replaced []Finding
 	for _, o := range st.OSDs {
 		if o.Report == nil {
 			continue
 		}
 		for _, dir := range o.Report.Quarantined {
-			replaced = append(replaced, fmt.Sprintf("osd.%d on host %s had a damaged database; check its disk, then remove %s", o.ID, o.Host, dir))
+			replaced = append(replaced, AboutOSD(o.OSDInfo, fmt.Sprintf("osd.%d on host %s had a damaged database; check its disk, then remove %s", o.ID, o.Host, dir)))
 		}
 	}
-	Note(st, healthcode.OSDDatabaseReplaced, plural.Word(len(replaced), "%d damaged database was replaced", "%d damaged databases were replaced"), replaced)
+	NoteFindings(st, healthcode.OSDDatabaseReplaced, plural.Word(len(replaced), "%d damaged database was replaced", "%d damaged databases were replaced"), replaced)
 }

@@ -21,18 +21,15 @@ type NearQuota struct {
 	Files   bool         `json:"files,omitempty"` // the limit on files is nearer than the limit on bytes
 }
 
-func (q NearQuota) isDomain() bool { return q.Dir.Volume() == objstore.RootVolume }
+func (q NearQuota) subject() HealthSubject { return HealthSubject{Dir: q.Dir, Full: q.Percent >= 100} }
 
 // describe returns a line for health. The monitors know no path; see health.NameAccounts.
-func (q NearQuota) describe() string {
-	kind, unit := "account", "bytes"
-	if q.isDomain() {
-		kind = "domain"
-	}
+func (q NearQuota) describe() Finding {
+	unit := "bytes"
 	if q.Files {
 		unit = "files"
 	}
-	return fmt.Sprintf("the %s with inode %d has used %d %% of its quota of %s", kind, uint64(q.Dir), q.Percent, unit)
+	return Finding{q.subject(), fmt.Sprintf("the %s has used %d %% of its quota of %s", q.subject().DirName(), q.Percent, unit)}
 }
 
 // CheckQuotas raises QUOTA_NEARFULL for domains, and optionally for accounts.
@@ -43,7 +40,7 @@ func CheckQuotas(st *Status, withAccounts bool) {
 			continue
 		}
 		for _, q := range o.Report.NearQuotas {
-			if q.isDomain() {
+			if q.subject().IsDomain() {
 				domains[q.Dir] = q
 			} else if withAccounts && q.Percent > accounts[q.Dir].Percent {
 				accounts[q.Dir] = q
@@ -56,10 +53,10 @@ func CheckQuotas(st *Status, withAccounts bool) {
 	if len(list) >= maxQuotaLines {
 		list, summary = list[:maxQuotaLines], "at least "+summary
 	}
-	var detail []string
+	var detail []Finding
 	for _, q := range list {
 		detail = append(detail, q.describe())
 	}
 	st.NearQuotas = list
-	Note(st, healthcode.QuotaNearFull, summary, detail)
+	NoteFindings(st, healthcode.QuotaNearFull, summary, detail)
 }

@@ -53,6 +53,9 @@ type HealthCheck struct {
 	// Planned marks a warning that a reserved stop, such as a reboot, fully explains. The mark
 	// ends with the time limit of the reservation.
 	Planned bool `json:"planned,omitempty"`
+
+	// Subjects describes the first details, one each. Monitors up to release 0.5 send none.
+	Subjects []HealthSubject `json:"subjects,omitempty"`
 }
 
 // OSDStatus is an OSD as the map has it, with its last report.
@@ -103,13 +106,14 @@ func New(cm *objstore.Map, there map[int]Report) *Status {
 // CheckOSDs fills in health. outage is how long some groups have had no leader.
 // balancing means that the balancer made the last change of the map.
 func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing bool) {
-	var down, failed, near, tooFull, full, moving, unknown, differ, unasked []string
+	var down, failed, near, tooFull, full []Finding
+	var moving, unknown, differ, unasked []string
 	degraded, misplaced := st.incompleteGroups(balancing)
 	led, lacks := 0, "no leader"
 	for _, o := range st.OSDs {
 		name := fmt.Sprintf("osd.%d", o.ID)
 		if !o.Up && o.In {
-			down = append(down, name+" on host "+o.Host+" is down")
+			down = append(down, AboutOSD(o.OSDInfo, name+" on host "+o.Host+" is down"))
 		}
 		r := o.Report
 		if r == nil {
@@ -120,7 +124,7 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 			continue
 		}
 		if r.Failure != "" {
-			failed = append(failed, name+": "+r.Failure)
+			failed = append(failed, AboutOSD(o.OSDInfo, name+": "+r.Failure))
 		}
 		if r.Total == 0 {
 			unknown = append(unknown, name+" cannot read the size of its disk")
@@ -133,11 +137,11 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 		}
 		switch cm.Ratios.Fullness(total, free, o.Full) {
 		case objstore.Full:
-			full = append(full, how)
+			full = append(full, AboutOSD(o.OSDInfo, how))
 		case objstore.BackfillFull:
-			tooFull = append(tooFull, how)
+			tooFull = append(tooFull, AboutOSD(o.OSDInfo, how))
 		case objstore.NearFull:
-			near = append(near, how)
+			near = append(near, AboutOSD(o.OSDInfo, how))
 		}
 		led += r.Leads
 		if balancing && r.Epoch == cm.Epoch-1 {
@@ -167,11 +171,11 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 			unknown = append(unknown, st.whyLeaderless(cm, n)...)
 		}
 	}
-	Note(st, healthcode.OSDFailed, plural.Word(len(failed), "%d OSD has failed and refuses requests", "%d OSDs have failed and refuse requests"), failed)
-	Note(st, healthcode.OSDDown, plural.Word(len(down), "%d OSD down", "%d OSDs down"), down)
-	Note(st, healthcode.OSDNearFull, plural.Word(len(near), "%d OSD near full", "%d OSDs near full"), near)
-	Note(st, healthcode.OSDBackfillFull, plural.Word(len(tooFull), "%d OSD too full for recovery", "%d OSDs too full for recovery"), tooFull)
-	Note(st, healthcode.OSDFull, plural.Word(len(full), "%d OSD full", "%d OSDs full"), full)
+	NoteFindings(st, healthcode.OSDFailed, plural.Word(len(failed), "%d OSD has failed and refuses requests", "%d OSDs have failed and refuse requests"), failed)
+	NoteFindings(st, healthcode.OSDDown, plural.Word(len(down), "%d OSD down", "%d OSDs down"), down)
+	NoteFindings(st, healthcode.OSDNearFull, plural.Word(len(near), "%d OSD near full", "%d OSDs near full"), near)
+	NoteFindings(st, healthcode.OSDBackfillFull, plural.Word(len(tooFull), "%d OSD too full for recovery", "%d OSDs too full for recovery"), tooFull)
+	NoteFindings(st, healthcode.OSDFull, plural.Word(len(full), "%d OSD full", "%d OSDs full"), full)
 	st.noteBypassed(cm)
 	filled := fullPools(cm)
 	Note(st, objstore.PoolFull, plural.Word(len(filled), "%d pool with full placement groups", "%d pools with full placement groups"), filled)
@@ -317,6 +321,9 @@ func (st *Status) Add(c HealthCheck) {
 	if i < 0 {
 		st.Checks = append(st.Checks, c)
 		return
+	}
+	if old := &st.Checks[i]; len(old.Subjects) == len(old.Detail) {
+		old.Subjects = slices.Concat(old.Subjects, c.Subjects)
 	}
 	st.Checks[i].Detail = append(st.Checks[i].Detail, c.Detail...)
 	st.Checks[i].Planned = st.Checks[i].Planned && c.Planned

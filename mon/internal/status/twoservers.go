@@ -22,13 +22,13 @@ func CheckTwoServers(st *Status, cm *objstore.Map, reports map[int]Report) {
 	}
 	Note(st, healthcode.SingleCopy, plural.Word(len(single), "mail has a single copy (%d reason)", "mail has a single copy (%d reasons)"), single)
 
-	var held []string
+	var held []Finding
 	for _, o := range cm.OSDs {
 		if why := holdReasons[o.HeldDown]; why != "" {
-			held = append(held, fmt.Sprintf("osd.%d on %s is held down: %s", o.ID, o.Host, why))
+			held = append(held, AboutOSD(o, fmt.Sprintf("osd.%d on %s is held down: %s", o.ID, o.Host, why)))
 		}
 	}
-	Note(st, healthcode.OSDHeldDown, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
+	NoteFindings(st, healthcode.OSDHeldDown, plural.Word(len(held), "%d OSD is held down", "%d OSDs are held down"), held)
 	Note(st, healthcode.FencedAhead, "the fenced server has mail that the remaining one has lost (OSDs: %d)", FencedAhead(cm, reports))
 	gaps := append(failoverGaps(cm), witnessGaps(st, cm, reports)...)
 	Note(st, healthcode.FailoverNotReady, plural.Word(len(gaps), "the cluster cannot survive the loss of a server (%d reason)", "the cluster cannot survive the loss of a server (%d reasons)"), gaps)

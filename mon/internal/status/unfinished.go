@@ -1,7 +1,6 @@
 package status
 
 import (
-	"fmt"
 	"slices"
 
 	"pillarbox/internal/core/healthcode"
@@ -21,9 +20,10 @@ func (st *Status) restoring() (accounts []objstore.Ino) {
 }
 
 func (st *Status) checkRestores() {
-	var detail []string
+	var detail []Finding
 	for _, top := range st.restoring() {
-		detail = append(detail, fmt.Sprintf("the account with inode %d is closed, and its new mail is deferred", uint64(top)))
+		account := HealthSubject{Dir: top}
+		detail = append(detail, Finding{account, "the " + account.DirName() + " is closed, and its new mail is deferred"})
 	}
-	Note(st, healthcode.RestoreUnfinished, plural.Word(len(detail), "%d account awaits the end of its restore", "%d accounts await the end of their restores"), detail)
+	NoteFindings(st, healthcode.RestoreUnfinished, plural.Word(len(detail), "%d account awaits the end of its restore", "%d accounts await the end of their restores"), detail)
 }
