@@ -83,8 +83,8 @@ func (c *cluster) wantClients(want []mon.ClientInfo, since time.Time) {
 		return !contact.Before(since.Truncate(time.Second)) && !contact.After(time.Now())
 	}
 	for i, w := range want {
-		w.LastContact, w.JoinEpoch = got[i].LastContact, got[i].JoinEpoch
-		if got[i] != w || !recent(got[i].LastContact) {
+		w.LastContact, w.JoinEpoch, w.Run = got[i].LastContact, got[i].JoinEpoch, got[i].Run
+		if got[i] != w || w.Run == "" || !recent(got[i].LastContact) {
 			t.Errorf("the JSON has %+v, want %+v with a contact after %v", got[i], w, since)
 		}
 		state := "disconnected"
