@@ -272,6 +272,7 @@ func TestQuotaCluster(t *testing.T) {
 	if _, err := c.try("quota", "set", s.mail+"/c.org/dave", "1TiB"); err == nil || !strings.Contains(err.Error(), "not permitted") {
 		t.Errorf("a restricted client sets a quota: %v", err)
 	}
+	c.run("quota", "warn", "off", "--conf", c.admin) // the split must end with HEALTH_OK, and the domain is full
 	c.beginSplit(128)
 	s.checkReports("--conf", c.admin)
 	c.awaitSplit(128, 3)
