@@ -112,7 +112,7 @@ type folder struct {
 }
 
 const (
-	noteMoved   = "skipped messages that are still in another folder; to restore them too, use --to"
+	noteMoved   = "skipped messages that are still in another folder; to restore one anyway, give the path of its file, or for Maildir use --to"
 	noteResized = "some skipped messages exist with another size, so they were compressed or damaged; to restore the earlier files, use --to with another folder"
 )
 
@@ -120,11 +120,6 @@ var errEmptied = errors.New("an empty file has replaced the message; restore it 
 
 // planMessage chooses the folder and the name of a message. Its flags may differ from those of a message that exists.
 func (r *restore) planMessage(ctx context.Context, j *job) error {
-	// The leader takes the unlink of a slow move for a deletion.
-	if j.Attr.Nlink > 0 && !j.wentWithDir && !r.To.IsSet() && r.Path != j.path() {
-		r.note(noteMoved)
-		return unix.EEXIST
-	}
 	source := j.file.dir.parent
 	to, err := r.folderFor(source)
 	if err != nil {

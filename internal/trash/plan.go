@@ -51,8 +51,8 @@ type plan struct {
 	dirs   []*directory // to create even if no job needs them
 	rights []*directory // existing folders that get their rights back
 
-	// formerNames has the entries that slow moves have left under other Maildir names. They leave the
-	// trash with their message, because its restored copy shares neither their name nor their inode.
+	// formerNames has the entries that slow moves have left, if the message got another Maildir name or went
+	// to Trash. They leave the trash with it, because a later restore would not connect them with its copy.
 	formerNames map[*file][]*file
 
 	user   *doveadm.User // nil unless the check has found one
@@ -79,6 +79,9 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 		switch {
 		case returned[f] != nil:
 			j.err = returned[f]
+		case r.skipsAsMoved(f):
+			j.err = unix.EEXIST
+			r.note(noteMoved)
 		case vacated(f.dir):
 			j.err = unix.EEXIST
 		case r.To.IsSet() && !f.isMessage():
@@ -101,6 +104,7 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 		return d.finished || unneeded[d] || blocked(d) || vacated(d) || strings.Contains(d.path, "/.s3/uploads/")
 	})
 	p.planClosed()
+	p.noteReturnToTrash()
 	return p, p.adopt()
 }
 

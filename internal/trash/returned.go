@@ -34,6 +34,12 @@ func (f *file) isSdboxMessage() bool { return !f.isMessage() && maildir.IsMessag
 // mayFollow reports whether a ctime can be later than the file's deletion.
 func (f *file) mayFollow(ctime int64) bool { return ctime >= f.Deleted-int64(clockSkew) }
 
+// skipsAsMoved reports whether an expunged message still has a link. The leader takes the unlink of a slow move for a deletion.
+func (r *restore) skipsAsMoved(f *file) bool {
+	askedFor := r.To.IsSet() || r.Path == f.path()
+	return !askedFor && f.Attr.Nlink > 0 && !f.wentWithDir && maildir.IsMessagePath(f.path())
+}
+
 // findReturned finds the messages that the account has again, in another folder or under another
 // name. A backup has returned them, and the user may have moved them since. The result has
 // unix.EEXIST for these, and an error for each message that it cannot identify.
@@ -47,7 +53,7 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 	}
 	var kept, emptied []*file // a message that can return to another folder does not also return to Trash
 	for _, f := range files {
-		if isTrashFolder(p.tree.top.path, f.folder().path) {
+		if p.tree.wasEmptied(f) {
 			emptied = append(emptied, f)
 		} else {
 			kept = append(kept, f)
@@ -120,7 +126,7 @@ func (p *plan) standsFor(c *liveCopy, f *file) bool {
 	switch {
 	case c.folder == f.folder().path || f.path() == p.Path || isTrashFolder(p.tree.top.path, c.folder):
 		return false
-	case c.ino == f.Ino: // the leader takes the unlink of a slow move for a deletion
+	case c.ino == f.Ino:
 		return !f.wentWithDir
 	case areTwins(f, c.entry), areTwins(f, c.from), f.wentWithDir && p.isLeftClosed(c.folder) && c.entry == nil:
 		return false

@@ -82,15 +82,22 @@ func (r *restore) selected(t *tree) (files []*file, dirs []*directory) {
 	return files, dirs
 }
 
+// wasEmptied reports whether the user has deleted mail from the IMAP folder Trash.
+func (t *tree) wasEmptied(f *file) bool {
+	return f.holdsMail() && !f.wentWithTree() && isTrashFolder(t.top.path, f.folder().path)
+}
+
 // noteTrashFolder explains that the trash knows only the last folder of a message.
 func (r *restore) noteTrashFolder(t *tree, selected []*file) {
-	emptied := func(f *file) bool {
-		return f.holdsMail() && r.includes(f.Deleted) && isTrashFolder(t.top.path, f.folder().path)
-	}
-	if !r.To.IsSet() && slices.ContainsFunc(selected, emptied) {
-		r.note(noteIntoTrash)
-	} else if len(selected) == 0 && exists(r.Path, ".") && slices.ContainsFunc(t.files, func(f *file) bool { return emptied(f) && !f.within(r.Path) }) {
+	elsewhere := func(f *file) bool { return r.includes(f.Deleted) && t.wasEmptied(f) && !f.within(r.Path) }
+	if len(selected) == 0 && exists(r.Path, ".") && slices.ContainsFunc(t.files, elsewhere) {
 		r.note(noteSeeTrash)
+	}
+}
+
+func (p *plan) noteReturnToTrash() {
+	if p.snapshot == nil && !p.To.IsSet() && slices.ContainsFunc(p.mail(), func(j *job) bool { return p.tree.wasEmptied(j.file) }) {
+		p.note(noteIntoTrash)
 	}
 }
 

@@ -22,9 +22,11 @@ func areTwins(older, newer *file) bool {
 	if newer == nil || !older.wentWithDir || older.folder().path == newer.folder().path {
 		return false
 	}
-	withTree := func(f *file) bool { return f.wentWithDir && !f.dir.byServer }
-	return older.Ino == newer.Ino || withTree(older) && withTree(newer) && older.dir.removedTop() == newer.dir.removedTop()
+	return older.Ino == newer.Ino || older.wentWithTree() && newer.wentWithTree() && older.dir.removedTop() == newer.dir.removedTop()
 }
+
+// wentWithTree reports whether a program such as rm has removed the file together with its directory.
+func (f *file) wentWithTree() bool { return f.wentWithDir && !f.dir.byServer }
 
 func findTwins(files []*file) twins {
 	type key struct {

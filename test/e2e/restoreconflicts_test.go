@@ -207,6 +207,35 @@ func TestCopiesReturnWithTheirFolders(t *testing.T) {
 	}
 }
 
+func TestCopiesFromBackupReturnFolderByFolder(t *testing.T) {
+	s := newBackedUpSite(t)
+	for format, to := range map[string]string{"sdbox": "", "mdbox": "Restored"} {
+		t.Run(format, func(t *testing.T) {
+			u := newLayoutUser(t, s.site, "mail_location = "+format+":~/mail")
+			c, folders, options := u.login(t, u.name, nil), []string{"First", "Second"}, []string{"--dovecot-conf", u.conf}
+			if to != "" {
+				options = append(options, "--to", to)
+			}
+			fillFolder(t, c, "First")
+			ok(t, "CREATE", c.Create("Second", nil).Wait())
+			_, err := c.Copy(all(), "Second").Wait()
+			ok(t, "COPY", err)
+			selectBox(t, c, "INBOX")
+			s.backUp(t)
+			for _, folder := range folders {
+				ok(t, "DELETE", c.Delete(folder).Wait())
+			}
+			for _, folder := range folders {
+				s.restore(t, "restored 10 messages", append(options, u.home+"/mail/mailboxes/"+folder)...)
+			}
+			s.restore(t, "restored 0 messages", append(options, u.home)...)
+			for _, folder := range folders {
+				u.wantTen(t, filepath.Join(to, folder), "three restores", "Tax")
+			}
+		})
+	}
+}
+
 // TestSlowlyMovedMailReturnsOnce has moves that leave an entry in the trash, as those of many messages do.
 func TestSlowlyMovedMailReturnsOnce(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
@@ -218,7 +247,7 @@ func TestSlowlyMovedMailReturnsOnce(t *testing.T) {
 	var scenarios []scenario
 	for _, format := range []string{"maildir", "sdbox"} {
 		d := startDovecot(t, &site{base: newBase(t), mail: s.mail, dovecotSettings: "mail_location = " + format + ":~/mail"})
-		for _, loss := range []string{"none", "messages", "source", "target", "account"} {
+		for _, loss := range []string{"none", "messages", "source", "target", "account", "trash"} {
 			u := layoutUser{d, format + loss + "@layouts.test", s.account(t, "layouts.test", format+loss, vmailID)}
 			c := u.login(t, u.name, nil)
 			fillFolder(t, c, "Work")
@@ -240,6 +269,7 @@ func TestSlowlyMovedMailReturnsOnce(t *testing.T) {
 			if items := listTrash(t, u.home); len(items) < 10 {
 				t.Fatalf("the moves have left only %+v", items)
 			}
+			last := "Done"
 			switch sc.loss {
 			case "messages":
 				expungeAll(t, c, "Done", 10)
@@ -247,6 +277,11 @@ func TestSlowlyMovedMailReturnsOnce(t *testing.T) {
 				ok(t, "DELETE", c.Delete("Work").Wait())
 			case "target":
 				ok(t, "DELETE", c.Delete("Done").Wait())
+			case "trash":
+				last = "Trash"
+				ok(t, "RENAME", c.Rename("Done", last, nil).Wait())
+				wantOutput(t, false, "files restored: 0", "trash", "restore", "--dovecot-conf", u.conf, u.home)
+				fallthrough
 			case "account":
 				ok(t, "LOGOUT", c.Logout().Wait())
 				harness.Eventually(t, "the home is removed", func() bool { return os.RemoveAll(u.home) == nil })
@@ -254,8 +289,8 @@ func TestSlowlyMovedMailReturnsOnce(t *testing.T) {
 			for range 2 {
 				harness.Run(t, "trash", "restore", "--dovecot-conf", u.conf, u.home)
 				c = u.login(t, u.name, nil)
-				if done, work := selectBox(t, c, "Done"), selectBox(t, c, "Work"); done != 10 || work != 0 {
-					t.Errorf("Done has %d messages and Work has %d, want 10 and 0", done, work)
+				if done, work := selectBox(t, c, last), selectBox(t, c, "Work"); done != 10 || work != 0 {
+					t.Errorf("%s has %d messages and Work has %d, want 10 and 0", last, done, work)
 				}
 			}
 		})

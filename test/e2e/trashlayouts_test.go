@@ -184,6 +184,6 @@ func TestTrashSkipsMovedMessage(t *testing.T) {
 	s := newSite(t)
 	top := s.account(t, "example.org", "a", vmailID) + "/Maildir"
 	must(t, 0, "sh", "-ec", `mkdir -p "$0"/cur "$0"/.Work/cur; cd "$0"; echo text >cur/1.mx:2,; ln cur/1.mx:2, .Work/cur; sleep 11; rm cur/*`, top)
-	wantOutput(t, false, "still in another folder; to restore them too, use --to\nfiles restored: 0", "trash", "restore", top)
+	wantOutput(t, false, "still in another folder; to restore one anyway, give the path of its file, or for Maildir use --to\nfiles restored: 0", "trash", "restore", top)
 	wantOutput(t, false, "files restored: 1", "trash", "restore", "--to", "INBOX", top)
 }
