@@ -190,7 +190,7 @@ func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 				p.ReadHeaders(ctx, &it)
 			}
 			p.result.Restored, written[j.dir] = append(p.result.Restored, it), true
-			for _, f := range slices.Concat(p.formerNames[j.file], p.twins.finish(j.file)) {
+			for _, f := range slices.Concat(p.otherNames[j.file], p.twins.finish(j.file)) {
 				p.gone.file(f)
 			}
 		case unix.EEXIST: // a wrapped EEXIST is about another name

@@ -51,9 +51,7 @@ type plan struct {
 	dirs   []*directory // to create even if no job needs them
 	rights []*directory // existing folders that get their rights back
 
-	// formerNames has the entries that slow moves have left, if the message got another Maildir name or went
-	// to Trash. They leave the trash with it, because a later restore would not connect them with its copy.
-	formerNames map[*file][]*file
+	otherNames map[*file][]*file // leave the trash when the file returns
 
 	user   *doveadm.User // nil unless the check has found one
 	quotas doveadm.Quotas
@@ -62,7 +60,7 @@ type plan struct {
 // newPlan changes nothing. Files and dirs are the selected ones.
 func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*directory) (*plan, error) {
 	r.folders, r.claimed, r.made, r.account = map[string]*folder{}, map[string]bool{}, map[string]bool{}, t.top
-	p := &plan{restore: r, tree: t, target: r.To.Account(t.top.path), formerNames: map[*file][]*file{}}
+	p := &plan{restore: r, tree: t, target: r.To.Account(t.top.path), otherNames: map[*file][]*file{}}
 	r.askLayout(ctx, p.target)
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.total += int64(len(files))

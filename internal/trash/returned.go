@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 )
 
@@ -59,7 +60,7 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 			kept = append(kept, f)
 		}
 	}
-	returned, lastLink := map[*file]error{}, map[objstore.Ino]*file{}
+	returned, seen := map[*file]error{}, map[objstore.Ino]bool{}
 	for _, f := range append(kept, emptied...) {
 		var id messageID
 		if f.isMessage() {
@@ -70,22 +71,34 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 		if id.name == "" || returned[f] != nil {
 			continue
 		}
-		folder, copies, later := f.folder().path, live[id], lastLink[f.Ino]
-		if later == nil {
-			lastLink[f.Ino] = f
-		}
+		folder, copies := f.folder().path, live[id]
 		if slices.ContainsFunc(copies, f.isInItsFolderAs) {
 			returned[f] = unix.EEXIST
 		} else if i := slices.IndexFunc(copies, func(c *liveCopy) bool { return p.standsFor(c, f) }); i >= 0 {
 			returned[f], copies[i].from = unix.EEXIST, f
 			p.note(noteMoved)
-		} else if later != nil && !f.wentWithDir {
-			returned[f], p.formerNames[later] = unix.EEXIST, append(p.formerNames[later], f)
+		} else if seen[f.Ino] && !f.wentWithDir {
+			returned[f] = unix.EEXIST
 		} else {
 			live[id] = append(copies, &liveCopy{folder: folder, ino: f.Ino, changed: math.MaxInt64, entry: f})
 		}
+		if !seen[f.Ino] {
+			seen[f.Ino], p.otherNames[f] = true, p.tree.otherNames(f)
+		}
 	}
 	return returned, nil
+}
+
+// otherNames returns the entries that slow moves of a message have left, and that a later restore
+// would not connect with its copy: they have another Maildir name, or the copy is in Trash.
+func (t *tree) otherNames(f *file) (others []*file) {
+	for _, link := range t.expunged[f.Ino] {
+		renamed := f.isMessage() && mailmerge.Identity(link.Name) != mailmerge.Identity(f.Name)
+		if link != f && (renamed || isTrashFolder(t.top.path, f.folder().path)) {
+			others = append(others, link)
+		}
+	}
+	return others
 }
 
 // vacatedFolders finds the deleted folders whose messages are all elsewhere, as after a restore and a rename.
@@ -127,7 +140,8 @@ func (p *plan) standsFor(c *liveCopy, f *file) bool {
 	case c.folder == f.folder().path || f.path() == p.Path || isTrashFolder(p.tree.top.path, c.folder):
 		return false
 	case c.ino == f.Ino:
-		return !f.wentWithDir
+		movedToTrash := c.entry != nil && !c.entry.wentWithDir && p.tree.wasEmptied(f)
+		return !f.wentWithDir || movedToTrash
 	case areTwins(f, c.entry), areTwins(f, c.from), f.wentWithDir && p.isLeftClosed(c.folder) && c.entry == nil:
 		return false
 	case f.dir.removed():

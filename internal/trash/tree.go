@@ -90,7 +90,8 @@ type tree struct {
 	files  []*file      // newest first; without the control files of removed directories
 	dirs   []*directory // the removed ones, newest first
 
-	subscriptions []*file // newest first
+	subscriptions []*file                  // newest first
+	expunged      map[objstore.Ino][]*file // the messages that did not go with their directories
 
 	known   map[objstore.Ino]*directory
 	removed map[objstore.Ino][]objstore.TrashEntry
@@ -100,6 +101,7 @@ type tree struct {
 // directories. For the root volume it may omit directories, and their entries are ignored.
 func newTree(vol objstore.VolumeID, entries []objstore.TrashEntry, live map[objstore.Ino]*directory) *tree {
 	t := &tree{volume: vol, top: live[objstore.VolumeRoot(vol)], known: live, removed: map[objstore.Ino][]objstore.TrashEntry{}}
+	t.expunged = map[objstore.Ino][]*file{}
 	for _, e := range entries {
 		if e.Attr.IsDir() && e.Name != "" {
 			t.removed[e.Ino] = append(t.removed[e.Ino], e)
@@ -123,6 +125,8 @@ func (t *tree) add(f *file) {
 	nextStep := min(f.dir.deleted, cmp.Or(f.folder().emptied, f.dir.deleted))
 	if f.dir.removed() && time.Duration(nextStep-f.Deleted) <= removalPause {
 		f.wentWithDir, f.folder().emptied = true, f.Deleted
+	} else if maildir.IsMessagePath(f.path()) {
+		t.expunged[f.Ino] = append(t.expunged[f.Ino], f)
 	}
 	if f.Name == maildir.KeywordsFile {
 		f.dir.keywords = append(f.dir.keywords, f)

@@ -300,10 +300,26 @@ func TestSlowlyMovedMailReturnsOnce(t *testing.T) {
 func TestMailMovedUnderAnotherNameReturnsOnce(t *testing.T) {
 	top := newSite(t).account(t, "example.org", "a", vmailID) + "/Maildir"
 	must(t, 0, "sh", "-ec", `mkdir -p "$0"/cur "$0"/.Work/cur; cd "$0"; echo text >cur/1.mx:2,; ln cur/* .Work/cur/2.mx:2,; sleep 11; rm cur/* .Work/cur/*`, top)
-	wantOutput(t, false, "files restored: 1", "trash", "restore", top)
+	wantOutput(t, false, "files to restore: 1", "trash", "restore", "--dry-run", top)
+	wantOutput(t, false, "files restored: 1", "trash", "restore", top+"/.Work")
 	if items := listTrash(t, top); len(items) > 0 || !exists(top+"/.Work/cur/2.mx:2,") {
 		t.Errorf("the message is not in its last folder alone; the trash has %+v", items)
 	}
+}
+
+func TestSlowlyMovedMailDoesNotAlsoReturnToTrash(t *testing.T) {
+	u := newLayoutUser(t, newSite(t), "")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Work")
+	ok(t, "CREATE", c.Create("Trash.Old", nil).Wait())
+	_, err := c.Copy(all(), "Trash.Old").Wait()
+	ok(t, "COPY", err)
+	time.Sleep(11 * time.Second)
+	u.doveadm(t, "expunge", "-u", u.name, "mailbox", "Work", "all")
+	ok(t, "DELETE", c.Delete("Trash.Old").Wait())
+	wantOutput(t, false, "files restored: 10 ", "trash", "restore", u.home)
+	wantOutput(t, false, "files restored: 0 ", "trash", "restore", u.home)
+	u.wantTen(t, "Work", "two restores")
 }
 
 func TestRestoreReplacedMessages(t *testing.T) {
