@@ -40,10 +40,8 @@ func (s sessions) end(ctx context.Context) error {
 	}
 	users, err := stopUsers(top, func(process) bool { return true })
 	for _, p := range users {
-		for p.uses(top) {
-			if err := wait.Sleep(ctx, pollInterval); err != nil {
-				return fmt.Errorf("process %d (%s) is still using the account: %w", p.pid, p.program, err)
-			}
+		if err == nil {
+			err = p.awaitRelease(ctx, top)
 		}
 	}
 	return err
@@ -70,12 +68,17 @@ func stopUsers(account os.FileInfo, selected func(process) bool) (users []proces
 			return nil
 		}
 		program, _ := os.ReadFile("/proc/" + name + "/comm") // the process may have ended
-		if p := (process{pid, strings.TrimSpace(string(program))}); selected(p) && p.uses(account) {
+		p := process{pid, strings.TrimSpace(string(program))}
+		if !selected(p) {
+			return nil
+		}
+		used, err := p.uses(account)
+		if used {
 			if users = append(users, p); p.isSession() {
 				_ = unix.Kill(pid, unix.SIGTERM) // the caller waits for its end
 			}
 		}
-		return nil
+		return err
 	})
 	return users, err
 }
@@ -102,7 +105,30 @@ func (p process) isSession() bool { return slices.Contains(sessionPrograms, p.pr
 
 func (p process) path(name string) string { return fmt.Sprintf("/proc/%d/%s", p.pid, name) }
 
-func (p process) uses(account os.FileInfo) bool {
+func (p process) awaitRelease(ctx context.Context, account os.FileInfo) error {
+	for {
+		if used, err := p.uses(account); !used {
+			return err
+		}
+		if err := wait.Sleep(ctx, pollInterval); err != nil {
+			return fmt.Errorf("process %d (%s) is still using the account: %w", p.pid, p.program, err)
+		}
+	}
+}
+
+// uses has a time limit, so that a file on another, hung filesystem cannot keep the account closed.
+func (p process) uses(account os.FileInfo) (bool, error) {
+	result := make(chan bool, 1)
+	go func() { result <- p.hasFileIn(account) }()
+	select {
+	case used := <-result:
+		return used, nil
+	case <-time.After(closeTimeout):
+		return false, fmt.Errorf("process %d (%s) has a file on a filesystem that does not respond", p.pid, p.program)
+	}
+}
+
+func (p process) hasFileIn(account os.FileInfo) bool {
 	if p.isSession() && p.leadsInto("cwd", account) {
 		return true
 	}

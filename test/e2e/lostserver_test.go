@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -153,6 +154,9 @@ func (g *grownSite) loseUnderLoad() *siteLedger {
 	g.awaitShipped()
 	g.kill("ship.s1", "ship.s2", "osd.0")
 	g.killAll()
+	for _, s := range g.mailHosts() { // a worker that was killed in an invalidation keeps its mount hanging
+		ok(g.t, "aborting the mount", syscall.Unmount(s.mail, syscall.MNT_FORCE|syscall.MNT_DETACH))
+	}
 	g.load.stop()
 	shipped.allowChangesOf(g.ledger)
 	return shipped
