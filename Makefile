@@ -275,6 +275,12 @@ MAIL_BENCH ?= TwoHosts|TenHosts|Beside|Requests
 bench-mail: test-suites-deps cephfs-deps
 	go test -tags beside -count=1 -timeout 120m -v -run '^TestMail($(MAIL_BENCH))$$' ./test/e2e $(LOAD)
 
+# Compares this build with the last release, or with the program BASELINE. PARTS selects
+# among cluster, node and server, and LOAD="-load-rounds 10" measures longer.
+.PHONY: bench-release
+bench-release: test-suites-deps $(lastword $(RELEASED))
+	go test -tags beside -count=1 -timeout 60m -v -run '^TestBenchRelease$$/($(PARTS))' ./test/e2e -baseline '$(abspath $(BASELINE))' $(LOAD)
+
 .PHONY: cephfs-deps
 cephfs-deps:
 	@command -v ceph-fuse >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-mds ceph-common ceph-fuse

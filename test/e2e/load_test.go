@@ -56,24 +56,9 @@ func TestMailBeside(t *testing.T) {
 		where string
 		*site
 	}{{"ext4", plain}, {"loopback", loopback(t)}, {"one host", newSite(t)}, {"cluster", newHosts(t, 1)[0]}} {
-		for i := range loadUsers {
-			p.account(t, "load.test", fmt.Sprint("user", i), vmailID)
-		}
-		s := &server{where: p.where, dovecot: startDovecot(t, p.site)}
-		inject(t, s.lmtp, "LHLO", lmtpConns, set[:20*loadUsers], loadUser)
-		servers = append(servers, s)
+		servers = append(servers, startLoadServer(t, p.where, p.site, set))
 	}
-	for round := range *loadRounds {
-		for i := range servers {
-			s := servers[(i+round)%len(servers)]
-			began := time.Now()
-			inject(t, s.lmtp, "LHLO", lmtpConns, roundOf(set, round, *loadMessages), loadUser)
-			s.rates[0] = append(s.rates[0], float64(*loadMessages)/time.Since(began).Seconds())
-			began = time.Now()
-			s.clients(t, set, uint64(round), loadUser)
-			s.rates[1] = append(s.rates[1], float64(loadIMAP**loadCommands)/time.Since(began).Seconds())
-		}
-	}
+	runLoads(t, servers, set)
 	var table strings.Builder
 	fmt.Fprintf(&table, "%-24s %-10s %10s %12s\n", "", "mail on", "a second", "beside ext4")
 	for what, name := range []string{"LMTP, 16 connections", "IMAP, 50 clients"} {
@@ -90,6 +75,31 @@ func TestMailBeside(t *testing.T) {
 		}
 	}
 	t.Log("the median of the rounds' ratios, and the least and the greatest\n" + table.String())
+}
+
+// startLoadServer starts a Dovecot, and delivers 20 messages to each account.
+func startLoadServer(t *testing.T, where string, at *site, set []mailset.Message) *server {
+	for i := range loadUsers {
+		at.account(t, "load.test", fmt.Sprint("user", i), vmailID)
+	}
+	s := &server{where: where, dovecot: startDovecot(t, at)}
+	inject(t, s.lmtp, "LHLO", lmtpConns, set[:20*loadUsers], loadUser)
+	return s
+}
+
+// runLoads measures the rates of the servers, in rotating order.
+func runLoads(t *testing.T, servers []*server, set []mailset.Message) {
+	for round := range *loadRounds {
+		for i := range servers {
+			s := servers[(i+round)%len(servers)]
+			began := time.Now()
+			inject(t, s.lmtp, "LHLO", lmtpConns, roundOf(set, round, *loadMessages), loadUser)
+			s.rates[0] = append(s.rates[0], float64(*loadMessages)/time.Since(began).Seconds())
+			began = time.Now()
+			s.clients(t, set, uint64(round), loadUser)
+			s.rates[1] = append(s.rates[1], float64(loadIMAP**loadCommands)/time.Since(began).Seconds())
+		}
+	}
 	for _, s := range servers {
 		s.checkLog(t)
 	}
