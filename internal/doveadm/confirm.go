@@ -118,6 +118,15 @@ func (u *User) confirmFolder(ctx context.Context, dir string, files []string) (h
 	}
 }
 
+// Resync makes the index of a folder match its files. It ignores a folder that the user does not have.
+func (u *User) Resync(ctx context.Context, dir string) error {
+	name, err := u.nameOf(ctx, dir)
+	if err == nil && name != "" {
+		_, err = u.Run(ctx, "force-resync", name)
+	}
+	return err
+}
+
 // readFiles reads the messages that a folder shows. It ignores those that the user has moved or
 // deleted meanwhile.
 func (u *User) readFiles(ctx context.Context, name, dir string, files []string) (hidden map[string]bool, _ error) {

@@ -190,9 +190,7 @@ func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 				p.ReadHeaders(ctx, &it)
 			}
 			p.result.Restored, written[j.dir] = append(p.result.Restored, it), true
-			for _, f := range slices.Concat(p.otherNames[j.file], p.twins.finish(j.file)) {
-				p.gone.file(f)
-			}
+			p.retire(j.file)
 		case unix.EEXIST: // a wrapped EEXIST is about another name
 			p.result.Existing = append(p.result.Existing, it)
 		default:
@@ -209,6 +207,20 @@ func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 		failed = errors.Join(failed, p.inDir(dir, (*os.File).Sync))
 	}
 	return failed
+}
+
+// retire chooses the entries that leave the trash because a file has returned.
+func (p *plan) retire(f *file) {
+	if p.To.IsSet() {
+		p.gone.file(f)
+		return
+	}
+	for _, other := range p.otherNames[f] {
+		p.gone.file(other)
+	}
+	for _, twin := range p.twins.finish(f) {
+		p.gone.returned(twin)
+	}
 }
 
 // removeEntries takes a finished batch out of the trash.

@@ -70,13 +70,28 @@ func (p *plan) confirm(ctx context.Context) error {
 		}
 		p.result.Restored = slices.DeleteFunc(p.result.Restored, func(it Item) bool { return failed[it.Path] != nil })
 	}
-	if p.user == nil {
+	if p.resyncIncomplete(ctx); p.user == nil {
 		return nil
 	}
 	if err := p.user.Recount(ctx, p.quotas, p.maildirAmount().Files); err != nil {
 		p.fail(p.target, fmt.Errorf("update Dovecot's quota: %w", err))
 	}
 	return nil
+}
+
+// resyncIncomplete updates the sdbox indexes that have returned without some of their folders' files.
+func (p *plan) resyncIncomplete(ctx context.Context) {
+	done := map[string]bool{}
+	for _, j := range p.jobs {
+		if !errors.Is(j.err, fs.ErrExist) || !j.isSdboxMessage() || p.isUnindexed(j) || done[j.dir] || exists(j.dir, j.name) {
+			continue
+		}
+		if done[j.dir] = true; p.user == nil {
+			p.note(noteResync)
+		} else if err := p.user.Resync(ctx, j.dir); err != nil {
+			p.fail(j.dir, fmt.Errorf("update Dovecot's index: %w", err))
+		}
+	}
 }
 
 func (r *restore) finish(ctx context.Context, account string) error {

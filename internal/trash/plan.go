@@ -64,9 +64,6 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	r.askLayout(ctx, p.target)
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.total += int64(len(files))
-	if r.snapshot == nil && !r.To.IsSet() {
-		p.twins = findTwins(t.files)
-	}
 	returned, err := p.findReturned(ctx, files)
 	if err != nil {
 		return nil, err

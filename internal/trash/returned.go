@@ -11,9 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 )
+
+const noteInDeletedFolder = "skipped messages that stayed in another folder until it was deleted; they return with that folder, or by the paths of their files"
 
 // messageID identifies a message in any folder: by its Maildir name and size, or by its sdbox GUID.
 type messageID struct {
@@ -24,6 +25,7 @@ type messageID struct {
 // liveCopy is a message that the account has, or that the plan adds.
 type liveCopy struct {
 	folder  string
+	dir     string // only if the account has it
 	ino     objstore.Ino
 	changed int64
 	entry   *file // that the plan restores it from, or nil
@@ -52,6 +54,8 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 	if err != nil {
 		return nil, err
 	}
+	p.tree.markMoves(p.tree.lastReceived(live))
+	p.twins = findTwins(p.tree)
 	var kept, emptied []*file // a message that can return to another folder does not also return to Trash
 	for _, f := range files {
 		if p.tree.wasEmptied(f) {
@@ -64,7 +68,7 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 	for _, f := range append(kept, emptied...) {
 		var id messageID
 		if f.isMessage() {
-			id = messageID{placeOf(f.path()).name, f.Attr.Size}
+			id = messageID{p.tree.links.identity(f.Name), f.Attr.Size}
 		} else if f.isSdboxMessage() {
 			id.name, returned[f] = p.sdboxGUID(ctx, f)
 		}
@@ -79,6 +83,10 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 			p.note(noteMoved)
 		} else if seen[f.Ino] && !f.wentWithDir {
 			returned[f] = unix.EEXIST
+		} else if f.path() != p.Path && p.tree.belongsToDeletedFolder(f) {
+			returned[f] = unix.EEXIST
+			p.note(noteInDeletedFolder)
+			continue
 		} else {
 			live[id] = append(copies, &liveCopy{folder: folder, ino: f.Ino, changed: math.MaxInt64, entry: f})
 		}
@@ -89,16 +97,22 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 	return returned, nil
 }
 
-// otherNames returns the entries that slow moves of a message have left, and that a later restore
-// would not connect with its copy: they have another Maildir name, or the copy is in Trash.
-func (t *tree) otherNames(f *file) (others []*file) {
-	for _, link := range t.expunged[f.Ino] {
-		renamed := f.isMessage() && mailmerge.Identity(link.Name) != mailmerge.Identity(f.Name)
-		if link != f && (renamed || isTrashFolder(t.top.path, f.folder().path)) {
-			others = append(others, link)
+// lastReceived returns the argument of markMoves. Links in the IMAP folder Trash do not count.
+func (t *tree) lastReceived(live map[messageID][]*liveCopy) map[objstore.Ino]int64 {
+	received := map[objstore.Ino]int64{}
+	for _, copies := range live {
+		for _, c := range copies {
+			if len(t.links.entries[c.ino]) < 2 || isTrashFolder(t.top.path, c.folder) {
+				continue
+			}
+			dir, err := attrOf(c.dir)
+			if err != nil { // nothing rules a move out
+				dir.Mtime = math.MaxInt64
+			}
+			received[c.ino] = max(received[c.ino], dir.Mtime)
 		}
 	}
-	return others
+	return received
 }
 
 // vacatedFolders finds the deleted folders whose messages are all elsewhere, as after a restore and a rename.
@@ -130,7 +144,7 @@ func (f *file) isInItsFolderAs(c *liveCopy) bool {
 	if c.folder != f.folder().path || c.entry == nil {
 		return c.folder == f.folder().path
 	}
-	return c.entry.dir != f.dir || !f.wentWithDir
+	return c.entry.folder() != f.folder() || !f.wentWithDir
 }
 
 // standsFor reports whether a copy in another folder is the deleted message itself. A deleted folder
@@ -156,7 +170,7 @@ func (p *plan) liveCopies(ctx context.Context, files []*file) (map[messageID][]*
 	names := map[string]bool{}
 	for _, f := range files {
 		if f.isMessage() {
-			names[placeOf(f.path()).name] = true
+			names[p.tree.links.identity(f.Name)] = true
 		} else if f.isSdboxMessage() {
 			oldestSdbox = f
 		}
@@ -167,7 +181,8 @@ func (p *plan) liveCopies(ctx context.Context, files []*file) (map[messageID][]*
 	live, seen := map[messageID][]*liveCopy{}, map[placedName]bool{}
 	return live, eachMessage(ctx, p.tree.top.path, func(path string) (err error) {
 		place, sdbox := placeOf(path), maildir.IsDboxFile(path)
-		wanted := names[place.name]
+		name := p.tree.links.identity(place.name)
+		wanted := names[name]
 		if sdbox {
 			place.folder, wanted = filepath.Dir(path), oldestSdbox != nil
 		}
@@ -180,12 +195,12 @@ func (p *plan) liveCopies(ctx context.Context, files []*file) (map[messageID][]*
 		}
 		var id messageID
 		if !sdbox {
-			id = messageID{place.name, uint64(st.Size)}
+			id = messageID{name, uint64(st.Size)}
 		} else if st.Mode&unix.S_IFMT == unix.S_IFREG && oldestSdbox.mayFollow(st.Ctim.Nano()) {
 			id.name, err = p.liveSdboxGUID(path, st.Size)
 		}
 		if seen[place] = err == nil; id.name != "" {
-			live[id] = append(live[id], &liveCopy{folder: place.folder, ino: objstore.Ino(st.Ino), changed: st.Ctim.Nano()})
+			live[id] = append(live[id], &liveCopy{folder: place.folder, dir: filepath.Dir(path), ino: objstore.Ino(st.Ino), changed: st.Ctim.Nano()})
 		}
 		return err
 	})

@@ -32,7 +32,8 @@ type directory struct {
 	volume    objstore.VolumeID // that has its entries
 	entries   []objstore.TrashID
 	deleted   int64
-	emptied   int64 // when the first file went with this folder, or 0
+	firstGone *file // the oldest file that went with this folder
+	bridged   int64 // when its oldest bridge was deleted, or 0
 	byServer  bool  // Dovecot deleted it, or a directory above
 	missing   bool  // when the restore began to apply its plan
 	unindexed bool  // it was restored without its index
@@ -70,6 +71,7 @@ type file struct {
 	objstore.TrashEntry
 	dir         *directory
 	wentWithDir bool // it was still there when the removal of its directory began
+	bridge      bool // without it, that removal would seem to begin later
 }
 
 func (f *file) path() string { return filepath.Join(f.dir.path, f.Name) }
@@ -90,8 +92,8 @@ type tree struct {
 	files  []*file      // newest first; without the control files of removed directories
 	dirs   []*directory // the removed ones, newest first
 
-	subscriptions []*file                  // newest first
-	expunged      map[objstore.Ino][]*file // the messages that did not go with their directories
+	subscriptions []*file // newest first
+	links         links
 
 	known   map[objstore.Ino]*directory
 	removed map[objstore.Ino][]objstore.TrashEntry
@@ -101,7 +103,6 @@ type tree struct {
 // directories. For the root volume it may omit directories, and their entries are ignored.
 func newTree(vol objstore.VolumeID, entries []objstore.TrashEntry, live map[objstore.Ino]*directory) *tree {
 	t := &tree{volume: vol, top: live[objstore.VolumeRoot(vol)], known: live, removed: map[objstore.Ino][]objstore.TrashEntry{}}
-	t.expunged = map[objstore.Ino][]*file{}
 	for _, e := range entries {
 		if e.Attr.IsDir() && e.Name != "" {
 			t.removed[e.Ino] = append(t.removed[e.Ino], e)
@@ -122,12 +123,10 @@ func newTree(vol objstore.VolumeID, entries []objstore.TrashEntry, live map[objs
 
 // add takes the files newest first.
 func (t *tree) add(f *file) {
-	nextStep := min(f.dir.deleted, cmp.Or(f.folder().emptied, f.dir.deleted))
-	if f.dir.removed() && time.Duration(nextStep-f.Deleted) <= removalPause {
-		f.wentWithDir, f.folder().emptied = true, f.Deleted
-	} else if maildir.IsMessagePath(f.path()) {
-		t.expunged[f.Ino] = append(t.expunged[f.Ino], f)
+	if f.dir.removed() {
+		f.folder().extendRemoval(f)
 	}
+	t.links.add(f)
 	if f.Name == maildir.KeywordsFile {
 		f.dir.keywords = append(f.dir.keywords, f)
 	}
@@ -138,6 +137,18 @@ func (t *tree) add(f *file) {
 	}
 	f.dir.users++
 	t.files = append(t.files, f)
+}
+
+// extendRemoval adds the next older file to a folder's removal, unless a pause lies between them.
+func (d *directory) extendRemoval(f *file) {
+	precedes := func(step int64) bool { return time.Duration(step-f.Deleted) <= removalPause }
+	if !precedes(min(f.dir.deleted, cmp.Or(d.bridged, f.dir.deleted))) {
+		if d.firstGone == nil || !precedes(d.firstGone.Deleted) {
+			return
+		}
+		d.firstGone.bridge, d.bridged = true, d.firstGone.Deleted
+	}
+	f.wentWithDir, d.firstGone = true, f
 }
 
 func (t *tree) addSubscriptions(f *file) {

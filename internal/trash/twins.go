@@ -22,22 +22,23 @@ func areTwins(older, newer *file) bool {
 	if newer == nil || !older.wentWithDir || older.folder().path == newer.folder().path {
 		return false
 	}
-	return older.Ino == newer.Ino || older.wentWithTree() && newer.wentWithTree() && older.dir.removedTop() == newer.dir.removedTop()
+	removedTogether := older.wentWithTree() && newer.wentWithTree() && older.dir.removedTop() == newer.dir.removedTop()
+	return older.Ino == newer.Ino || removedTogether
 }
 
 // wentWithTree reports whether a program such as rm has removed the file together with its directory.
 func (f *file) wentWithTree() bool { return f.wentWithDir && !f.dir.byServer }
 
-func findTwins(files []*file) twins {
+func findTwins(t *tree) twins {
 	type key struct {
 		name string
 		ino  objstore.Ino // sdbox copies are links with other names
 	}
 	copies := map[key][]*file{}
-	for _, f := range files {
+	for _, f := range t.files {
 		k := key{ino: f.Ino}
 		if f.isMessage() {
-			k = key{name: placeOf(f.path()).name}
+			k = key{name: t.links.identity(f.Name)}
 		}
 		if f.holdsMail() && !slices.ContainsFunc(copies[k], func(other *file) bool { return !areTwins(f, other) }) {
 			copies[k] = append(copies[k], f)

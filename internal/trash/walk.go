@@ -228,6 +228,22 @@ func (r removal) file(f *file) {
 	r.release(f.dir)
 }
 
+// returned is like file, but keeps a bridge until its folder leaves the trash. A later restore needs it
+// to judge the folder's other entries.
+func (r removal) returned(f *file) {
+	if !f.bridge {
+		r.file(f)
+		return
+	}
+	keeper := f.folder()
+	if !keeper.removed() || keeper.volume != f.dir.volume {
+		keeper = f.dir
+	}
+	keeper.entries = slices.Insert(keeper.entries, 0, f.TrashID)
+	f.dir.users--
+	r.release(f.dir)
+}
+
 // finish marks a directory as no longer needed for its own sake.
 func (r removal) finish(d *directory) {
 	d.finished = true

@@ -307,6 +307,63 @@ func TestMailMovedUnderAnotherNameReturnsOnce(t *testing.T) {
 	}
 }
 
+func TestRenamedMailOfDeletedFolderReturnsOnce(t *testing.T) {
+	top := newSite(t).account(t, "example.org", "a", vmailID) + "/Maildir"
+	must(t, 0, "sh", "-ec", `mkdir -p "$0"/cur "$0"/.Work/cur "$0"/.Trash/cur; cd "$0"
+		echo moved >cur/1.mx:2,; echo deleted >cur/2.mx:2,; echo copied >cur/3.mx:2,
+		ln cur/1* .Work/cur/4.mx:2,; ln cur/2* .Trash/cur/5.mx:2,; ln cur/3* .Work/cur/6.mx:2,; sleep 11
+		rm -r cur/[12]* .Work .Trash/cur/* cur/3*`, top)
+	wantOutput(t, false, "they return with that folder", "trash", "restore", top+"/INBOX")
+	for _, path := range []string{top + "/.Work", top} {
+		harness.Run(t, "trash", "restore", path)
+	}
+	got := strings.Fields(must(t, 0, "sh", "-ec", `cd "$0"; grep -r . cur .*[a-z]/cur | sed 's,/.*:,:,' | LC_ALL=C sort`, top))
+	if want := ".Work:copied .Work:moved cur:copied cur:deleted"; strings.Join(got, " ") != want {
+		t.Errorf("the account has %s, want %s", got, want)
+	}
+}
+
+// TestMoveBeforeRemovalReturnsOnce moves messages that already have entries, so that the move leaves more.
+func TestMoveBeforeRemovalReturnsOnce(t *testing.T) {
+	s := newTrashSite(t, false)
+	type scenario struct{ format, target, loss, want string }
+	users := map[scenario]layoutUser{}
+	for _, format := range []string{"maildir", "sdbox"} {
+		d := startDovecot(t, &site{base: newBase(t), mail: s.mail, dovecotSettings: "mail_location = " + format + ":~/mail"})
+		for _, sc := range []scenario{{format, "Done", "folder", "Done"}, {format, "Done", "account", "Done"}, {format, "Trash", "account", "Work"}} {
+			name := fmt.Sprint("u", len(users))
+			u := layoutUser{d, name + "@layouts.test", s.account(t, "layouts.test", name, vmailID)}
+			c := u.login(t, u.name, nil)
+			fillFolder(t, c, "First")
+			ok(t, "LOGOUT", c.Logout().Wait())
+			u.doveadm(t, "mailbox", "create", "-u", u.name, "Work", sc.target)
+			u.doveadm(t, "copy", "-u", u.name, "Work", "mailbox", "First", "all")
+			users[sc] = u
+		}
+	}
+	time.Sleep(11 * time.Second)
+	for _, u := range users {
+		u.doveadm(t, "expunge", "-u", u.name, "mailbox", "First", "all")
+	}
+	time.Sleep(11 * time.Second)
+	for sc, u := range users {
+		u.doveadm(t, "move", "-u", u.name, sc.target, "mailbox", "Work", "all")
+		if sc.loss == "folder" {
+			u.doveadm(t, "mailbox", "delete", "-u", u.name, "Work")
+		} else {
+			ok(t, "removing the home", os.RemoveAll(u.home))
+		}
+		for range 2 {
+			harness.Run(t, "trash", "restore", "--dovecot-conf", u.conf, u.home)
+			c := u.login(t, u.name, nil)
+			total := selectBox(t, c, "First") + selectBox(t, c, "Work") + selectBox(t, c, sc.target)
+			if n := selectBox(t, c, sc.want); n != 10 || total != 10 {
+				t.Errorf("%+v: the folder has %d of the account's %d messages, want 10 of 10", sc, n, total)
+			}
+		}
+	}
+}
+
 func TestSlowlyMovedMailDoesNotAlsoReturnToTrash(t *testing.T) {
 	u := newLayoutUser(t, newSite(t), "")
 	c := u.login(t, u.name, nil)
