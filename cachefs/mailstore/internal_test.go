@@ -36,6 +36,12 @@ func (s *Store) DeliverWithPause(ctx context.Context, maildir string, pause func
 // ExecutedLocally counts the changes that the client has executed under a delegation.
 func (s *Store) ExecutedLocally() uint64 { return s.stack.Client.Stats().Made }
 
+// HasDelegation reports whether the client has the delegation of a name's account.
+func (s *Store) HasDelegation(ctx context.Context, name string) (bool, error) {
+	at, err := s.resolve(ctx, name)
+	return err == nil && s.stack.Client.Loan(at.ino().Volume()) != 0, err
+}
+
 func FuzzNames(f *testing.F) {
 	for _, seed := range []string{"", ".", "..", "a/b", "/a", "a/", "a/../b", "a\x00", "a.b", "INBOX", "h:2,S", strings.Repeat("x", 255)} {
 		f.Add(seed)

@@ -27,7 +27,10 @@ func openDelegated(t *testing.T, conf string) *mailstore.Store {
 		ok(t, s.Rename(ctx, "a/b/old", "a/b/new"))
 		ok(t, s.Rename(ctx, "a/b/new", "a/b/old"))
 		ok(t, s.Sync(ctx))
-		return s.ExecutedLocally() == before+2
+		// Sync can end the delegation, if its batch repeats one whose response is late.
+		delegated, err := s.HasDelegation(ctx, "a/b")
+		ok(t, err)
+		return delegated && s.ExecutedLocally() == before+2
 	})
 	return s
 }
