@@ -72,6 +72,15 @@ func (c ClientInfo) isCloneOf(other ClientInfo) bool {
 	return c.Connected && other.Connected && c.Addr != other.Addr && c.Run != other.Run
 }
 
+// supersedes reports whether c is the more current of two records of one client. A connection counts
+// before the time, because a monitor may notice its end after the client has reached another monitor.
+func (c ClientInfo) supersedes(other ClientInfo) bool {
+	if c.Connected != other.Connected {
+		return c.Connected
+	}
+	return c.LastContact.After(other.LastContact)
+}
+
 // ClientList also deletes the records that have passed ClientRetention.
 func (m *Service) ClientList(ctx context.Context, _ moncmd.None) ([]ClientInfo, error) {
 	if err := m.SaveContacts(ctx); err != nil {
@@ -106,8 +115,7 @@ func (m *Service) ReadClients(ctx context.Context, opts ...clientv3.OpOption) (_
 		if c.isCloneOf(byID[id]) {
 			id += c.Addr
 		}
-		// A monitor may notice the end of a connection after the client has reached another monitor.
-		if other, ok := byID[id]; !ok || c.Connected && !other.Connected || c.Connected == other.Connected && c.LastContact.After(other.LastContact) {
+		if other, ok := byID[id]; !ok || c.supersedes(other) {
 			byID[id] = c
 		}
 	}
