@@ -84,13 +84,21 @@ func tableRefusal(layout, loss, source string) (reason string, fails bool) {
 	return "", false
 }
 
-func TestRestoreTableDovecot23(t *testing.T) { testRestoreTable(t, false) }
-func TestRestoreTableDovecot24(t *testing.T) { testRestoreTable(t, true) }
+// tableParts is the number of tests that share the layouts, so that each stays within the runner's time limit.
+const tableParts = 3
 
-// testRestoreTable tries each layout, loss and source, and judges the result through IMAP.
-func testRestoreTable(t *testing.T, v24 bool) {
+func TestRestoreTableDovecot23Part1(t *testing.T) { testRestoreTable(t, false, 1) }
+func TestRestoreTableDovecot23Part2(t *testing.T) { testRestoreTable(t, false, 2) }
+func TestRestoreTableDovecot23Part3(t *testing.T) { testRestoreTable(t, false, 3) }
+func TestRestoreTableDovecot24Part1(t *testing.T) { testRestoreTable(t, true, 1) }
+func TestRestoreTableDovecot24Part2(t *testing.T) { testRestoreTable(t, true, 2) }
+func TestRestoreTableDovecot24Part3(t *testing.T) { testRestoreTable(t, true, 3) }
+
+// testRestoreTable tries each loss and source with the layouts of one part, and judges the result through IMAP.
+func testRestoreTable(t *testing.T, v24 bool, part int) {
 	harness.Long(t)
-	for _, layout := range tableLayouts {
+	for i := part - 1; i < len(tableLayouts); i += tableParts {
+		layout := tableLayouts[i]
 		t.Run(layout.name, func(t *testing.T) {
 			s := newTableSite(t, layout, v24)
 			for _, loss := range slices.Sorted(maps.Keys(tableLosses)) {
