@@ -62,7 +62,7 @@ func (o *upOptions) readOperands(c *cli.Context) error {
 		return usageError("pillarbox %s needs --data DIR for a single-node store or --conf DIR for a cluster", c.Command.Name)
 	}
 	if o.Point == "" {
-		if o.Point, err = mountpoint.Resolve(args[len(args)-1]); err != nil {
+		if o.Point, err = mountpoint.ResolvePoint(args[len(args)-1]); err != nil {
 			return fault.Mountpoint.Errorf("mount point: %w", err)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pillarbox/cmd/internal/node"
+	"pillarbox/cmd/internal/supervisor"
 	"pillarbox/internal/datadir"
 	"pillarbox/internal/image"
 	"pillarbox/internal/mountpoint"
@@ -19,9 +20,12 @@ func umountCommand() *cli.Command {
 			&cli.BoolFlag{Name: "force", Usage: "unmount even if images are mapped; their devices fail"},
 		},
 		Action: withOperands(func(c *cli.Context, args []string) error {
-			point, err := mountpoint.Resolve(args[0])
+			point, err := mountpoint.ResolvePoint(args[0])
 			if err != nil {
 				return failure(exitInUse, "%w", err)
+			}
+			if err := supervisor.AbortOrphaned(c.Context, point); err != nil {
+				return err
 			}
 			if !c.Bool("force") {
 				if err := image.CheckUnmapped(point); err != nil {

@@ -52,14 +52,28 @@ func flock(f *os.File, how int) error {
 		if !errors.Is(err, unix.EWOULDBLOCK) || time.Now().After(deadline) {
 			return err
 		}
-		pid, bad := strconv.Atoi(readPid(f))
-		if bad != nil || !wasMounted(f) || !hasExited(pid) {
+		if !outlivesHolder(f) {
 			return unix.Flock(int(f.Fd()), how|unix.LOCK_NB) // the holder may have exited since
 		}
 	}
 }
 
 const workerExitTime = 10 * time.Second
+
+// LockOutlivesHolder reports whether a mount's lock is known to be held although the recorded process has exited.
+func LockOutlivesHolder(dir string) bool {
+	f, err := os.Open(filepath.Join(dir, LockFile))
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }()
+	return outlivesHolder(f)
+}
+
+func outlivesHolder(f *os.File) bool {
+	pid, err := strconv.Atoi(readPid(f))
+	return err == nil && wasMounted(f) && hasExited(pid)
+}
 
 func wasMounted(f *os.File) bool {
 	mounted := mountedRange()

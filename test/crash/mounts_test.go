@@ -53,11 +53,15 @@ func startService(t *testing.T, settings string) *service {
 	s.configure("")
 	s.install(harness.Binary(t))
 	t.Cleanup(func() { _ = unix.Unmount(s.mount, unix.MNT_DETACH) }) // if it was killed
-	s.Process = harness.Daemon(t, exec.Command(s.binary, "up", "--settings", s.settings))
-	s.Await("the mount is up", func() bool { return strings.Contains(s.Log(), "Pillarbox is up") })
+	s.start()
 	s.account = s.mount + "/example.org/alice"
 	check(t, os.MkdirAll(s.account, 0o755))
 	return s
+}
+
+func (s *service) start() {
+	s.Process = harness.Daemon(s.t, exec.Command(s.binary, "up", "--settings", s.settings))
+	s.Await("the mount is up", func() bool { return strings.Contains(s.Log(), "Pillarbox is up") })
 }
 
 func check(t *testing.T, err error) {

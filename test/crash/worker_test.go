@@ -212,23 +212,28 @@ func TestWorkerDoesNotReturn(t *testing.T) {
 	check(t, s.Wait())
 }
 
-// TestKilledWorkerCanExit kills a worker while it waits in the kernel for a page whose read
-// it was serving. It cannot exit before that read is answered.
-func TestKilledWorkerCanExit(t *testing.T) {
-	harness.Long(t)
-	c, conf := harness.StartCluster(t), t.TempDir()+"/conf"
+// startPatientMount mounts a cluster with a timeout that outlasts the test's outages.
+func startPatientMount(t *testing.T, c *harness.Cluster) *service {
+	conf := t.TempDir() + "/conf"
 	c.Join("a", conf)
-	s := startService(t, fmt.Sprintf("conf = %q\noptions = \"timeout=2m\"", conf))
-	content := strings.Repeat("x", 1<<20)
+	return startService(t, fmt.Sprintf("conf = %q\noptions = \"timeout=2m\"", conf))
+}
+
+// duringInvalidation calls kill while the worker waits in the kernel for a page whose read it
+// is serving. It cannot exit before that read is answered. The result checks the file.
+func (s *service) duringInvalidation(c *harness.Cluster, kill func()) (readable func() bool) {
+	t, content := s.t, strings.Repeat("x", 1<<20)
 	check(t, writeFile(s.account+"/large", []byte(content), true))
 	f := open(t, s.account+"/large", "")
 	check(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 	memory, err := unix.Mmap(int(f.Fd()), 0, len(content), unix.PROT_READ, unix.MAP_SHARED)
-	check(t, err)
+	check(t, errors.Join(err, f.Close())) // a fork would flush it
 	for _, osd := range c.OSDs {
 		osd.Freeze()
+		defer osd.Thaw()
 	}
-	check(t, errors.Join(unix.Madvise(memory, unix.MADV_WILLNEED), unix.Munmap(memory)))
+	t.Cleanup(func() { check(t, unix.Munmap(memory)) })
+	check(t, unix.Madvise(memory, unix.MADV_WILLNEED))
 	s.Await("the worker drops the pages of its expired lease", func() bool {
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", s.WorkerPid()))
 		return slices.ContainsFunc(threads, func(path string) bool {
@@ -237,15 +242,18 @@ func TestKilledWorkerCanExit(t *testing.T) {
 			return strings.Contains(string(stat), ") D ") && strings.HasPrefix(string(call), fmt.Sprint(unix.SYS_WRITEV, " "))
 		})
 	})
+	kill()
+	return func() bool { got, _ := os.ReadFile(f.Name()); return string(got) == content }
+}
 
-	s.crash()
-
-	for _, osd := range c.OSDs {
-		osd.Thaw()
-	}
+func TestKilledWorkerCanExit(t *testing.T) {
+	harness.Long(t)
+	c := harness.StartCluster(t)
+	s := startPatientMount(t, c)
+	readable := s.duringInvalidation(c, s.crash)
 	if !canResend() {
 		s.wantAborted()
 		return
 	}
-	harness.Eventually(t, "the mount serves again", func() bool { got, _ := os.ReadFile(f.Name()); return string(got) == content })
+	harness.Eventually(t, "the mount serves again", readable)
 }

@@ -58,6 +58,9 @@ func Serve(ctx context.Context, opt MountOptions, hooks Hooks) (err error) {
 	if err := awaitFilesystem(ctx, &opt); err != nil {
 		return err
 	}
+	if err := supervisor.AbortOrphaned(ctx, opt.Point); err != nil {
+		return err
+	}
 	d, err := prepare(opt)
 	if d != nil {
 		defer func() { err = errors.Join(err, d.Unlock()) }()

@@ -133,10 +133,11 @@ func (s *supervisor) attached() bool {
 	return ours && dir == s.Dir.Path
 }
 
-// detach unmounts lazily. If that fails, the next start removes the dead mount.
+// detach aborts the mount and unmounts lazily. If that fails, the next start removes the dead mount.
+// Without the abort, a worker that is killed inside an invalidation would never exit.
 func (s *supervisor) detach() {
 	if s.attached() {
-		_ = mountpoint.Detach(s.Point)
+		_ = unix.Unmount(s.Point, unix.MNT_FORCE|unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 	}
 }
 
