@@ -14,7 +14,10 @@ import (
 	"pillarbox/objstore"
 )
 
-const noteInDeletedFolder = "skipped messages that stayed in another folder until it was deleted; they return with that folder, or by the paths of their files"
+const (
+	noteInDeletedFolder = "skipped messages that stayed in another folder until it was deleted; they return with that folder, or by the paths of their files"
+	noteCopies          = "some messages of a deleted folder are also in another folder; they return because the folder still had them when its deletion began, or up to 10 seconds earlier"
+)
 
 // messageID identifies a message in any folder: by its Maildir name and size, or by its sdbox GUID.
 type messageID struct {
@@ -88,6 +91,9 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 			p.note(noteInDeletedFolder)
 			continue
 		} else {
+			if f.wentWithDir && len(copies) > 0 {
+				p.note(noteCopies)
+			}
 			live[id] = append(copies, &liveCopy{folder: folder, ino: f.Ino, changed: math.MaxInt64, entry: f})
 		}
 		if !seen[f.Ino] {

@@ -198,7 +198,7 @@ func TestCopiesReturnWithTheirFolders(t *testing.T) {
 				ok(t, "DELETE", c.Delete(folder).Wait())
 			}
 			for _, folder := range folders {
-				harness.Run(t, "trash", "restore", "--dovecot-conf", u.conf, u.home+prefix+folder)
+				wantOutput(t, false, "are also in another folder", "trash", "restore", "--dovecot-conf", u.conf, u.home+prefix+folder)
 				if n := selectBox(t, c, folder); n != 10 {
 					t.Errorf("%s has %d of 10 messages", folder, n)
 				}
