@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"time"
+	"sync/atomic"
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -19,21 +19,33 @@ import (
 type Keeper struct {
 	maxWrite uint32
 	own      *os.File      // another descriptor of the connection, for refusing
+	fd       int32         // of own
+	stop     atomic.Bool   // ends the refusing goroutine
 	refusing chan struct{} // closed when the refusing goroutine has ended; nil if there is none
 	releases [][]byte
 }
 
 // NewKeeper opens its own descriptor of a device's connection.
 func NewKeeper(device *os.File, maxWrite uint32) (*Keeper, error) {
-	own, err := cloneDevice(device, unix.O_NONBLOCK)
+	own, err := cloneDevice(device)
 	if err != nil {
 		return nil, err
 	}
-	return &Keeper{own: own, maxWrite: maxWrite}, nil
+	return keep(own, maxWrite)
+}
+
+// keep takes a blocking descriptor. Any other would be in the runtime's poller, and each request of the
+// mount would wake this process.
+func keep(own *os.File, maxWrite uint32) (*Keeper, error) {
+	fd := own.Fd()
+	if err := unix.SetNonblock(int(fd), true); err != nil {
+		return nil, errors.Join(err, own.Close())
+	}
+	return &Keeper{own: own, fd: int32(fd), maxWrite: maxWrite}, nil
 }
 
 // NewDevice returns a descriptor for the next process.
-func (k *Keeper) NewDevice() (*os.File, error) { return cloneDevice(k.own, 0) }
+func (k *Keeper) NewDevice() (*os.File, error) { return cloneDevice(k.own) }
 
 // Close closes the Keeper's own descriptor.
 func (k *Keeper) Close() error {
@@ -45,12 +57,12 @@ func (k *Keeper) Close() error {
 const ioctlClone = 0x8004e500
 
 // cloneDevice opens another descriptor of a connection.
-func cloneDevice(device *os.File, flags int) (*os.File, error) {
+func cloneDevice(device *os.File) (*os.File, error) {
 	conn, err := device.SyscallConn()
 	if err != nil {
 		return nil, err
 	}
-	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC|flags, 0)
+	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open /dev/fuse: %w", err)
 	}
@@ -75,6 +87,9 @@ func (k *Keeper) Resend() bool {
 	return err == nil
 }
 
+// stopPollMillis is how long StopRefusing may take.
+const stopPollMillis = 20
+
 // Refuse answers all requests with a temporary error, until StopRefusing.
 func (k *Keeper) Refuse() {
 	if k.refusing != nil {
@@ -82,15 +97,17 @@ func (k *Keeper) Refuse() {
 	}
 	done := make(chan struct{})
 	k.refusing = done
-	_ = k.own.SetReadDeadline(time.Time{}) // a failure shows in the read
+	k.stop.Store(false)
 	go func() {
 		defer close(done)
 		buf := make([]byte, int(k.maxWrite)+2*unix.Getpagesize())
-		for {
-			n, err := k.own.Read(buf)
-			if err == nil {
+		for !k.stop.Load() {
+			switch n, err := k.own.Read(buf); {
+			case err == nil:
 				k.refuse(buf[:n])
-			} else if !errors.Is(err, unix.ENOENT) { // which is an interrupted request
+			case errors.Is(err, unix.EAGAIN):
+				_, _ = unix.Poll([]unix.PollFd{{Fd: k.fd, Events: unix.POLLIN}}, stopPollMillis) // a failure shows in the read
+			case !errors.Is(err, unix.ENOENT): // which is an interrupted request
 				return
 			}
 		}
@@ -127,7 +144,7 @@ func refusal(request []byte) unix.Errno {
 // files that were closed meanwhile.
 func (k *Keeper) StopRefusing() (requests [][]byte) {
 	if k.refusing != nil {
-		_ = k.own.SetReadDeadline(time.Now())
+		k.stop.Store(true)
 		<-k.refusing
 	}
 	requests, k.releases, k.refusing = k.releases, nil, nil

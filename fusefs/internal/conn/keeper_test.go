@@ -26,8 +26,9 @@ func TestKeeperRefusesDescriptorsWithoutEAGAIN(t *testing.T) {
 }
 
 func TestKeeperSavesReleases(t *testing.T) {
-	l := newLink(t, unix.SOCK_NONBLOCK)
-	k := &Keeper{own: l.device}
+	l := newLink(t)
+	k, err := keep(l.device, 0)
+	l.check(err)
 	k.Refuse()
 	l.send(2, wire.OpForget) // has no response
 	l.send(3, wire.OpRelease)

@@ -23,9 +23,9 @@ type link struct {
 	options        Options
 }
 
-func newLink(t *testing.T, flags int) *link {
+func newLink(t *testing.T) *link {
 	l := &link{T: t, options: Options{FUSE: fuse.MountOptions{EnableLocks: true}, Log: slog.New(slog.DiscardHandler)}}
-	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC|flags, 0)
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	l.check(err)
 	l.kernel, l.device = os.NewFile(uintptr(pair[0]), "kernel"), os.NewFile(uintptr(pair[1]), "device")
 	t.Cleanup(func() { l.check(errors.Join(l.kernel.Close(), l.device.Close())) })
@@ -94,7 +94,7 @@ func (l *link) pause(w *worker) {
 }
 
 func TestWaitingLockMovesToNextWorker(t *testing.T) {
-	l, waiting := newLink(t, 0), make(chan struct{})
+	l, waiting := newLink(t), make(chan struct{})
 	old := l.startWorker(func(ctx context.Context, _ <-chan struct{}, _ *fuse.LkIn) fuse.Status {
 		close(waiting)
 		<-ctx.Done()
@@ -115,7 +115,7 @@ func TestWaitingLockMovesToNextWorker(t *testing.T) {
 
 func TestFailedPauseServesAgain(t *testing.T) {
 	for _, want := range []error{objstore.Unavailable, errBusy} {
-		l := newLink(t, 0)
+		l := newLink(t)
 		w := l.startWorker(nil)
 		ctx, giveUp := context.WithCancel(t.Context())
 		defer giveUp()
@@ -137,7 +137,7 @@ func TestFailedPauseServesAgain(t *testing.T) {
 }
 
 func TestNextWorkerNeedsAgreedFeatures(t *testing.T) {
-	l := newLink(t, 0)
+	l := newLink(t)
 	l.check(CheckFeatures(l.init, 4096, l.options))
 	l.options.FUSE.EnableLocks = false
 	if CheckFeatures(l.init, 4096, l.options) == nil {
