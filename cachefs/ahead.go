@@ -61,6 +61,8 @@ type mailbox struct {
 	listing bool    // one has begun and goes on
 	found   []found // by that
 	mails   []mail  // by name
+	settled bool    // a listing has ended
+	lookups int     // of messages, after which read-ahead repeats a listing that had no attributes; 0: never
 	last    int     // which was read last; -1: none
 	newer   bool    // reads go towards newer ones
 	steps   int     // consecutive reads in that direction
@@ -192,6 +194,7 @@ func (a *ahead) settle(box *mailbox, list []found) {
 		}
 	}
 	a.forget(box)
+	box.settled, box.lookups = true, 0
 	box.mails, box.last, box.newer, box.steps = now, -1, false, 0
 	for i := range now {
 		a.places[now[i].ino] = mailPlace{box, i}

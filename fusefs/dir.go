@@ -204,7 +204,8 @@ func (r *raw) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList
 }
 
 func (r *raw) readDir(ctx context.Context, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	err := r.list(ctx, in, out, entryGuess, false, func(e *objstore.DirEntry) bool {
+	attrs := !objstore.Peeks(ctx) && r.fs.ListingWantsAttrs(objstore.Ino(in.NodeId), r.shared)
+	err := r.list(ctx, in, out, entryGuess, attrs, func(e *objstore.DirEntry) bool {
 		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie})
 	})
 	return r.status(opReadDir, &in.InHeader, err)

@@ -154,7 +154,8 @@ func (o Options) serverOptions() conn.Options {
 		// as it may of a directory that somebody watches.
 		// No ASYNC_DIO: what is read beside an asynchronous direct write would stay in
 		// the kernel's cache, which is cleared before such a write only.
-		ExtraCapabilities: fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_NO_OPENDIR_SUPPORT,
+		// READDIRPLUS_AUTO: after its first page, a listing has attributes only if the program uses them.
+		ExtraCapabilities: fuse.CAP_READDIRPLUS_AUTO | fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_NO_OPENDIR_SUPPORT,
 	}}
 }
 

@@ -26,7 +26,8 @@ func Negotiate(device *os.File, o Options) (init []byte, maxWrite uint32, _ erro
 		return nil, 0, fmt.Errorf("answer the FUSE INIT request: %w", err)
 	}
 	in := wire.Decode[fuse.InitIn](request[:n])
-	in.Flags, in.Flags2 = agreed.Flags, agreed.Flags2
+	// Every release serves both kinds of listing, and older ones would refuse a reload with this flag.
+	in.Flags, in.Flags2 = agreed.Flags&^fuse.CAP_READDIRPLUS_AUTO, agreed.Flags2
 	return wire.Encode(in), agreed.MaxWrite, nil
 }
 
