@@ -27,7 +27,7 @@ func (r *restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
 	thread := in.Pid
-	defer time.AfterFunc(limit, func() {
+	defer r.alarms.AfterFunc(limit, func() {
 		if !r.callers.RepeatsLookups(thread) {
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -175,6 +176,9 @@ func (r *raw) SetLk(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 	return r.setLk(r.ctx, cancel, locks.Try, in)
 }
 
+// signalDelay is how long a lock request ignores signals. Most are granted sooner, and need no goroutine.
+const signalDelay = 50 * time.Millisecond
+
 // waitForLock serves SETLKW. It returns EINTR if ctx ends first.
 func (r *raw) waitForLock(ctx context.Context, cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 	return r.setLk(ctx, cancel, locks.Wait, in)
@@ -191,13 +195,13 @@ func (r *raw) setLk(ctx context.Context, cancel <-chan struct{}, op locks.Op, in
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	if op == locks.Wait {
-		go func() { // a signal ends the wait
+		defer r.alarms.AfterFunc(signalDelay, func() { // a signal ends the wait
 			select {
 			case <-cancel:
 				stop()
 			case <-ctx.Done():
 			}
-		}()
+		}).Stop()
 	}
 	req := lockRequest(op, in)
 	if req.Op != locks.Unlock {

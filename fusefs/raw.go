@@ -13,6 +13,7 @@ import (
 	"pillarbox/fusefs/internal/restart"
 	"pillarbox/internal/core/caller"
 	"pillarbox/internal/core/fence"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 
@@ -38,6 +39,7 @@ type raw struct {
 	meter     meter
 	lockMeter lockMeter
 	away      awayLog
+	alarms    wait.Alarms
 }
 
 var _ fuse.RawFileSystem = (*raw)(nil)

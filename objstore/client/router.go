@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/client/internal/metacache"
@@ -132,12 +133,17 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if err := c.Map().Site.CheckSession(c.session.ID); err != nil {
 		return objstore.Result{}, err
 	}
+	pin, _ := ctx.Value(pinKey{vol}).(lease.Pin)
+	if c.reclaimed == nil || wait.Closed(c.reclaimed) { // under a delegation, a change needs no timer
+		if r, handled, err := c.queue.Execute(ctx, ch, p, pin); handled {
+			return r, err
+		}
+	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
 	if err := c.awaitReclaim(ctx); err != nil {
 		return objstore.Result{}, err
 	}
-	pin, _ := ctx.Value(pinKey{vol}).(lease.Pin)
 	if writebehind.Local(ch, p) && c.cache.StartAcquire(vol) {
 		pin = pin.Or(c.leases.Generation(vol)) // the lease may expire meanwhile
 		if err := c.acquire(ctx, vol); err != nil {

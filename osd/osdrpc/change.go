@@ -268,6 +268,7 @@ func (o *osdService) ApplyMade(m *osdv1.ApplyMadeRequest, stream grpc.ServerStre
 		return err
 	}
 	var w *osdv1.Outcomes
+	var early *time.Timer
 	send := sync.OnceValue(func() error { return stream.Send(w) })
 	err = o.of(ctx).ApplyMade(ctx, m.GetPg(), objstore.Request{Session: m.GetSession(), Ack: m.GetAck(), Made: m.GetMade()}, list, p, func(out []objstore.Outcome) {
 		w = &osdv1.Outcomes{}
@@ -275,13 +276,16 @@ func (o *osdService) ApplyMade(m *osdv1.ApplyMadeRequest, stream grpc.ServerStre
 			w.Outcomes = append(w.Outcomes, &osdv1.Outcome{Ino: uint64(r.Ino), Next: r.Next, Failure: failureToWire(r.Err)})
 		}
 		if p == objstore.Committed {
-			time.AfterFunc(withCommit, func() { send() })
+			early = time.AfterFunc(withCommit, func() { send() })
 		} else {
 			send()
 		}
 	})
 	if w == nil {
 		return err
+	}
+	if early != nil {
+		early.Stop()
 	}
 	return errors.Join(err, send())
 }

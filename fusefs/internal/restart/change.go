@@ -8,6 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"pillarbox/internal/core/caller"
+	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
@@ -122,6 +123,7 @@ func awaitAll(calls []*call) {
 
 func (c *call) run(earlier []*call) {
 	defer close(c.done)
+	tuning.GrowStack()
 	awaitAll(earlier)
 	if c.Read != nil {
 		if c.before, c.result.Status = c.Read(); !c.result.Status.Ok() {
@@ -135,17 +137,17 @@ func (c *call) run(earlier []*call) {
 
 // detachWhenSlow returns false if the call ends within its limit, or its thread cannot restart.
 func (t *Table) detachWhenSlow(thread uint32, c *call) bool {
-	timer := time.NewTimer(c.Limit)
-	defer timer.Stop()
 	for {
+		slow := make(chan struct{})
+		alarm := t.alarms.AfterFunc(c.Limit, func() { close(slow) })
 		select {
 		case <-c.done:
+			alarm.Stop()
 			return false
-		case <-timer.C:
+		case <-slow:
 		}
 		switch in := t.cfg.Syscall(thread); in.Kind {
-		case caller.Running:
-			timer.Reset(c.Limit)
+		case caller.Running: // wait again
 		case caller.Creation, caller.Restartable, caller.Rename:
 			return t.detach(thread, c, in)
 		case caller.Other:

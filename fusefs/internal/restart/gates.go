@@ -10,7 +10,8 @@ import (
 
 // Gates keeps renames from queueing for a directory that a slow request has locked.
 type Gates struct {
-	cfg Config
+	cfg    Config
+	alarms wait.Alarms
 
 	mu   sync.Mutex
 	slow map[uint64][]*holder // by directory; a slice is replaced, never changed
@@ -30,7 +31,7 @@ func NewGates(cfg Config) *Gates { return &Gates{cfg: cfg, slow: map[uint64][]*h
 // closes if that takes longer than limit.
 func (g *Gates) Hold(dir uint64, limit time.Duration) (release func()) {
 	h := &holder{}
-	timer := time.AfterFunc(limit, func() { g.close(dir, h) })
+	timer := g.alarms.AfterFunc(limit, func() { g.close(dir, h) })
 	return func() {
 		if !timer.Stop() {
 			g.open(dir, h)

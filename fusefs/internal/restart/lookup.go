@@ -23,7 +23,7 @@ type lookup struct {
 // the context ends, and the caller must call RestartLookup unless it has a result.
 func (t *Table) BeginLookup(ctx context.Context, thread uint32, limit time.Duration) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(limit, func() {
+	timer := t.alarms.AfterFunc(limit, func() {
 		if t.MayRestartRename(ctx, thread) {
 			cancel()
 		}

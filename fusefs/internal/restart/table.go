@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/internal/core/caller"
+	"pillarbox/internal/core/wait"
 )
 
 // Name is a name in a directory.
@@ -43,6 +44,7 @@ func (c Config) isRenaming(thread uint32, needed func() bool) bool {
 // Table tracks the threads whose system calls restart.
 type Table struct {
 	cfg         Config
+	alarms      wait.Alarms
 	started     time.Time
 	interrupted map[uint32]uint64 // see Interrupted; constant
 

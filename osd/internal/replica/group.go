@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -354,13 +355,9 @@ func (g *Group) store(m *raftpb.Message) error {
 		g.noteTail(e.GetIndex(), from)
 	}
 	g.unsynced = append(g.unsynced, unsynced{lsn, m.GetResponses()})
-	g.set.notePending(g)
-	for _, r := range m.GetResponses() {
-		if to := r.GetTo(); to != g.set.member() && to != raft.LocalApplyThread && to != raft.LocalAppendThread {
-			g.set.kickSync() // another member waits for it
-			break
-		}
-	}
+	g.set.notePending(g, slices.ContainsFunc(m.GetResponses(), func(r *raftpb.Message) bool {
+		return r.GetTo() != g.set.member() && !raft.IsLocalMsgTarget(r.GetTo()) // another member waits for it
+	}))
 	return nil
 }
 
@@ -398,7 +395,7 @@ func (g *Group) synced(lsn wal.LSN) {
 	}
 	g.unsynced = append(g.unsynced[:0], g.unsynced[n:]...)
 	if len(g.unsynced) > 0 {
-		g.set.notePending(g)
+		g.set.notePending(g, false)
 	}
 	_ = g.process() // a failure stops the group
 	if len(g.unsynced) > 0 && len(g.waiters) > 0 {

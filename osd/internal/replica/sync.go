@@ -11,11 +11,13 @@ import (
 // no commit needs.
 const lazySync = 20 * time.Millisecond
 
-// notePending remembers that a group waits for the log to be durable.
-func (rs *Set) notePending(g *Group) {
+// notePending remembers that a group waits for the log to be durable, and schedules the sync.
+func (rs *Set) notePending(g *Group, urgent bool) {
 	rs.pendMu.Lock()
 	rs.pending[g] = struct{}{}
-	if !rs.lazyArmed {
+	if urgent {
+		rs.kickSync()
+	} else if !rs.lazyArmed {
 		rs.lazyArmed = true
 		rs.lazyTimer.Reset(lazySync)
 	}
