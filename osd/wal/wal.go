@@ -255,7 +255,7 @@ func finishSegment(path string) error {
 
 // fillWithZeros extends a file from an offset to SegmentSize, and syncs it.
 func fillWithZeros(f disk.File, from int64) error {
-	zero := make([]byte, 1<<20)
+	zero := make([]byte, 4*pageSize) // larger writes leave large folios in the page cache, which each append and sync walks
 	for off := from; off < SegmentSize; off += int64(len(zero)) {
 		if _, err := f.WriteAt(zero[:min(int64(len(zero)), SegmentSize-off)], off); err != nil {
 			return err
