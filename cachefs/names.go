@@ -225,7 +225,9 @@ func (fs *FS) orphaned(ino objstore.Ino, mode uint32) {
 	case fs.forgets.Load() && mode&objstore.ModeType != objstore.ModeRegular:
 		fs.table.hold(ino)
 	case !fs.table.setOrphan(ino, true):
-		fs.purger.add(ino)
+		if fs.purger.add(ino); !fs.forgets.Load() {
+			fs.purger.hurry(ino)
+		}
 	}
 }
 
@@ -240,6 +242,7 @@ func (fs *FS) Forget(ino objstore.Ino) {
 	if fs.table.forget(ino) {
 		fs.purger.add(ino)
 	}
+	fs.purger.hurry(ino)
 }
 
 // noteXattr lets an open file know that its inode may have extended attributes.

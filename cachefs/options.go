@@ -43,6 +43,8 @@ type Options struct {
 
 	// HoldsLock reports whether an owner on this host has a lock of an inode. If it is nil, every owner may.
 	HoldsLock func(objstore.Ino, locks.Owner) bool
+	// PurgeLockFile is client.Client.PurgeLockFile, or nil.
+	PurgeLockFile func(objstore.Ino) bool
 
 	// Group returns a volume's placement group. The volumes of one group become unavailable together.
 	Group func(objstore.VolumeID) uint32

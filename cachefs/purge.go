@@ -62,6 +62,34 @@ func (p *purger) add(inos ...objstore.Ino) {
 	}
 }
 
+// hurry purges a queued lock file at once, if that needs no request. The kernel must not know the inode.
+func (p *purger) hurry(ino objstore.Ino) {
+	if p.fs.opt.PurgeLockFile == nil || !p.takeLast(ino) {
+		return
+	}
+	purged := make(chan struct{})
+	if !p.fs.table.beginPurge(ino, purged) {
+		return // its last user queues it again
+	}
+	done := p.fs.opt.PurgeLockFile(ino)
+	p.fs.table.endPurge(ino)
+	if close(purged); !done {
+		p.add(ino)
+	}
+}
+
+// takeLast removes an inode from the queue if it is the last of its volume.
+func (p *purger) takeLast(ino objstore.Ino) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	queued := p.queue[ino.Volume()]
+	if len(queued) == 0 || queued[len(queued)-1] != ino {
+		return false
+	}
+	p.queue[ino.Volume()] = queued[:len(queued)-1]
+	return true
+}
+
 func (p *purger) run() {
 	defer close(p.done)
 	delay := purgeDelay

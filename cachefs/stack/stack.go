@@ -191,7 +191,8 @@ func (s *Stack) openFS(ctx context.Context, b Backend, opt Options) (err error) 
 	o := cachefs.Options{
 		DirSync: opt.DirSync, DirtyMax: s.Memory.Dirty, DirtyPerFile: opt.DirtyPerFile, BodyMax: s.Memory.Bodies,
 		Local: s.uncached, Ahead: opt.Cache.Ahead, Quotas: s.Client.Quotas, HoldsLock: s.Client.HoldsLock, Log: opt.Log, Base: ctx,
-		Group: func(v objstore.VolumeID) uint32 { return s.Client.Map().Group(v) },
+		PurgeLockFile: s.Client.PurgeLockFile,
+		Group:         func(v objstore.VolumeID) uint32 { return s.Client.Map().Group(v) },
 	}
 	if opt.Cache.Dir != "" {
 		if b.Follow == nil && !b.Map.HasOutside() {

@@ -24,8 +24,8 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 		return objstore.Result{}, false, nil
 	}
 	q.mu.Lock()
-	v := q.volumes[id]
-	if v == nil || !v.delegation.heldOn(stream) || v.delegation.inFlight > 0 || !q.belowLimits(pg) || session.Group(id) != pg {
+	v := q.executable(id, pg, stream)
+	if v == nil {
 		q.mu.Unlock()
 		return objstore.Result{}, false, nil
 	}
@@ -44,6 +44,7 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 	g := q.group(pg)
 	c.seq, c.ino, c.nextID, c.hasBody = g.seqs.begin(), f.Attr.Ino, f.Next, len(f.Chunks) > 0
 	c.inodes, v.delegation.nextID = f.Inodes, f.Next
+	v.delegation.noteLocal(c)
 	q.enqueue(g, c, unsent)
 	var w *waiter
 	if level == objstore.Committed {
@@ -64,4 +65,13 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 		f.Chunks = nil // their IDs could still be assigned to other data
 	}
 	return f.Result, true, nil
+}
+
+// executable returns a volume's state if the client may execute a change there now. It needs mu.
+func (q *Queue) executable(id objstore.VolumeID, pg uint32, stream *lease.Stream) *volumeState {
+	v := q.volumes[id]
+	if v == nil || !v.delegation.heldOn(stream) || v.delegation.inFlight > 0 || !q.belowLimits(pg) || q.cfg.Session.Group(id) != pg {
+		return nil
+	}
+	return v
 }

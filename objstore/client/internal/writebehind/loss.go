@@ -81,8 +81,10 @@ func (q *Queue) Discard(pg uint32, in func(objstore.VolumeID) bool) {
 	dropped := g.take(func(c *change) bool { return in(c.op.Volume()) })
 	perVolume := map[objstore.VolumeID]int{}
 	for _, c := range dropped {
-		perVolume[c.op.Volume()]++
-		q.countLoss(c)
+		if !c.isPurge() {
+			perVolume[c.op.Volume()]++
+			q.countLoss(c)
+		}
 		q.move(g, c, lost)
 	}
 	g.release(fmt.Errorf("the lease expired before the change was committed: %w", objstore.Fenced), func(w *waiter) bool { return in(w.vol) })
@@ -110,7 +112,7 @@ func (q *Queue) reject(g *group, c *change, o objstore.Outcome) {
 		reported = reported || author
 		return author
 	})
-	if !reported {
+	if !reported && !c.isPurge() {
 		q.countLoss(c)
 	}
 }

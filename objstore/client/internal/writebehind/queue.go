@@ -117,7 +117,9 @@ func (q *Queue) CountUncommitted(count func(v objstore.VolumeID, n int)) {
 	}
 	for _, g := range q.groups {
 		for _, c := range g.changes {
-			count(c.op.Volume(), 1)
+			if !c.isPurge() {
+				count(c.op.Volume(), 1)
+			}
 		}
 	}
 }

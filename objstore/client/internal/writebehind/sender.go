@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
@@ -66,6 +67,8 @@ func (g *group) due() (send, commit bool, sleep time.Duration) {
 	if len(g.unsent) > 0 {
 		sleep = min(sleep, sendDelay-time.Since(g.unsent[0].queuedAt))
 		send = sleep <= 0 || g.batchReady() || slices.ContainsFunc(g.waiters, func(w *waiter) bool { return w.until == ordered })
+		// A lock file's purge ends a mail server's operation. A later commit would need its own request.
+		commit = commit || sleep <= 0 && g.unsent[len(g.unsent)-1].isPurge()
 	}
 	return send, commit, sleep
 }
@@ -129,6 +132,7 @@ func (q *Queue) dispatch(g *group, commit, awaited bool) error {
 	}
 	mayOverlap := g.unanswered.Add(1) < maxOverlaps && q.distant()
 	started := q.cfg.Go(func() {
+		tuning.GrowStack()
 		upTo, err := q.sendBatch(g, commit, func() { report(nil) })
 		q.mu.Lock()
 		if err != nil {

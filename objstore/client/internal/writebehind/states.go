@@ -2,6 +2,7 @@ package writebehind
 
 import (
 	"pillarbox/internal/core/invariant"
+	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/lease"
 	"pillarbox/objstore/client/internal/routing"
 )
@@ -52,7 +53,7 @@ func (q *Queue) account(g *group, c *change, n int) {
 	if c.hasBody {
 		q.volumes[c.op.Volume()].bodies += n
 	}
-	if q.counter != nil {
+	if q.counter != nil && !c.isPurge() {
 		q.counter(c.op.Volume(), n)
 	}
 }
@@ -91,6 +92,7 @@ type delegation struct {
 	stream    *lease.Stream // on which it is valid, in the state delegated
 	number    uint64        // see Queue.Delegation; 0 before the first confirm
 	nextID    uint64        // the volume's next free ID, in the states offered and delegated
+	lockFile  objstore.Ino  // see PurgeLockFile
 	recalling bool
 	inFlight  int    // requests that the leader executes
 	inDoubt   uint64 // the highest request number with an unknown outcome
@@ -99,7 +101,7 @@ type delegation struct {
 // fire makes a transition. The state revoked retains nothing of the delegation.
 func (d *delegation) fire(e event) {
 	if d.state = delegationTransitions[d.state][e]; d.state == revoked {
-		d.stream, d.number, d.nextID, d.recalling = nil, 0, 0, false
+		d.stream, d.number, d.nextID, d.lockFile, d.recalling = nil, 0, 0, 0, false
 	}
 }
 
@@ -112,6 +114,7 @@ func (d *delegation) beginRequest() {
 		d.fire(begin)
 	}
 	d.inFlight++
+	d.lockFile = 0 // noteLocal does not see this change
 }
 
 // cancelRequest undoes beginRequest for a request that was never sent.
