@@ -31,6 +31,9 @@ func (fs *FS) fetch(ctx context.Context, j fetch) error {
 // fetchStored is fetch without the prefetched extents.
 func (fs *FS) fetchStored(ctx context.Context, j fetch) error {
 	near := fs.opt.Bodies
+	if near == nil { // otherwise the disk cache has the unchanged chunks
+		ctx = fs.mutable.mark(ctx, j.id.Ino)
+	}
 	if near == nil || j.id.Sealed() || fs.opt.Local(j.id) {
 		return fs.store.ReadChunk(ctx, j.id, j.off, j.p)
 	}

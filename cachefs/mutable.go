@@ -33,7 +33,7 @@ func (m *mutableFiles) add(ino objstore.Ino) {
 	m.recent[ino] = true
 }
 
-// mark returns the context in which the store chooses a file's pool.
+// mark returns the context in which the store chooses a file's pool, or decides to retain its data.
 func (m *mutableFiles) mark(ctx context.Context, ino objstore.Ino) context.Context {
 	if !m.has(ino) {
 		return ctx

@@ -222,7 +222,7 @@ func (f *file) loadWindow(ctx context.Context, off uint64) error {
 	gen, size := f.gen, f.csize
 	f.mu.Unlock()
 	lo := off - off%objstore.ChunkSize
-	list, err := f.fs.store.Extents(f.fs.forReading(ctx, size), f.ino, lo, windowSpan)
+	list, err := f.fs.store.Extents(f.fs.forReading(f.fs.mutable.mark(ctx, f.ino), size), f.ino, lo, windowSpan)
 	if err != nil {
 		return err
 	}

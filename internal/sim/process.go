@@ -196,13 +196,15 @@ func (p *process) openDir(dir objstore.Ino) (fsync func() error) {
 	}
 }
 
-// list reads a directory in small pages.
-func (p *process) list(dir objstore.Ino) (all []objstore.DirEntry, err error) {
+// list reads a directory in small pages, with attributes.
+func (p *process) list(dir objstore.Ino) ([]objstore.DirEntry, error) { return p.readDir(dir, true) }
+
+func (p *process) readDir(dir objstore.Ino, attrs bool) (all []objstore.DirEntry, err error) {
 	const pageSize = 20
 	for after := uint64(0); ; after = all[len(all)-1].Cookie {
 		var page []objstore.DirEntry
 		err := p.call(func(ctx context.Context, fs *cachefs.FS) (err error) {
-			if page, err = fs.ReadDir(ctx, dir, after, pageSize, true); err == nil {
+			if page, err = fs.ReadDir(ctx, dir, after, pageSize, attrs); err == nil && attrs {
 				fs.Listed(dir, after == 0, len(page) < pageSize, page)
 			}
 			return err

@@ -77,6 +77,8 @@ type worker struct {
 	name  string
 	rng   *rand.Rand
 	ids   int
+
+	listings int
 }
 
 func (s *simulation) newWorker(p *process, number int) *worker {
@@ -347,9 +349,10 @@ func (w *worker) list(a *account, _ *rand.Rand) (string, error) {
 // listMessages lists new and cur. Idle means that nothing changes the account.
 func (w *worker) listMessages(a *account, idle bool) (map[entry]*message, error) {
 	expected := w.model.expect(a)
+	w.listings++
 	var names []entry
 	for _, dir := range []objstore.Ino{a.new, a.cur} {
-		list, err := w.proc.list(dir)
+		list, err := w.proc.readDir(dir, w.listings%3 != 0) // the kernel does not always ask for attributes
 		if err != nil {
 			return nil, err
 		}

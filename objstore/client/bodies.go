@@ -21,6 +21,10 @@ func (c *Client) readResident(ctx context.Context, id objstore.ChunkID, off uint
 		copy(p, b.Data[off:])
 		return nil
 	}
+	return c.retainedFor(ctx).ReadChunk(id, off, p, func() error { return c.fetchResident(ctx, id, off, p) })
+}
+
+func (c *Client) fetchResident(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error {
 	_, err := askVolume(ctx, c, id.Ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (struct{}, error) {
 		return struct{}{}, osd.ReadChunk(ctx, pg, id, off, p)
 	})

@@ -39,15 +39,15 @@ func (c *Client) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte)
 // other chunk from its pool.
 func (c *Client) ReadChunk(ctx context.Context, id objstore.ChunkID, off uint32, p []byte) error {
 	e := c.now.Load()
-	if e.OutsideOf(id) == nil {
-		if e.only != nil {
-			return e.only.ReadChunk(ctx, e.Group(id.Ino.Volume()), id, off, p)
-		}
-		if id.Resident() {
-			return c.readResident(ctx, id, off, p)
-		}
+	switch {
+	case e.OutsideOf(id) != nil: // not retained, because only the caller can verify these bytes
+		return c.chunks.Read(ctx, e.Map, id, off, p)
+	case e.only != nil:
+		return e.only.ReadChunk(ctx, e.Group(id.Ino.Volume()), id, off, p)
+	case id.Resident():
+		return c.readResident(ctx, id, off, p)
 	}
-	return c.chunks.Read(ctx, e.Map, id, off, p)
+	return c.retainedFor(ctx).ReadChunk(id, off, p, func() error { return c.chunks.Read(ctx, e.Map, id, off, p) })
 }
 
 // chunkEnv implements the interfaces through which chunk I/O sees the client.

@@ -28,6 +28,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/core/retained"
 	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/chunkio"
@@ -311,7 +312,7 @@ func (c *Client) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, ma
 // readDirThere asks the leader for n entries of a directory, and caches them.
 func (c *Client) readDirThere(ctx context.Context, dir objstore.Ino, after uint64, n int, attrs bool) ([]objstore.DirEntry, error) {
 	q, list, err := c.askEntries(ctx, dir, func(ctx context.Context, osd OSD, pg uint32) ([]objstore.DirEntry, error) {
-		list, _, err := osd.ReadDir(ctx, pg, dir, after, n, attrs)
+		list, _, err := osd.ReadDir(retained.With(ctx, c.cache.Retained()), pg, dir, after, n, attrs)
 		return list, err
 	})
 	if err == nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"pillarbox/internal/core/prefetch"
+	"pillarbox/internal/core/retained"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/metacache"
 )
@@ -43,7 +44,7 @@ func (c *Client) fetchExtents(ctx context.Context, ino objstore.Ino, off, n uint
 		return metacache.Span{}, err
 	}
 	if withBodies && off == 0 && n == prefetch.Span && ino.Volume() != objstore.RootVolume {
-		b, err := c.fetchBundle(ctx, ino)
+		b, err := c.fetchBundle(retained.With(ctx, c.retainedFor(ctx)), ino)
 		if err == nil && len(b.Files) == 1 && b.Files[0].Ino == ino {
 			return metacache.SpanOf(b.Files[0]), nil
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pillarbox/internal/core/mutable"
+	"pillarbox/internal/core/retained"
 	"pillarbox/objstore"
 )
 
@@ -43,4 +44,13 @@ func firstOSDPool(cm *objstore.Map) *objstore.Pool {
 		}
 	}
 	return nil
+}
+
+// retainedFor returns the cache for the data of a read, or nil. Only mutable files are worth
+// retaining: a mail server reads them again after each change by another host.
+func (c *Client) retainedFor(ctx context.Context) *retained.Cache {
+	if !mutable.IsMarked(ctx) {
+		return nil
+	}
+	return c.cache.Retained()
 }

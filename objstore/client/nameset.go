@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"pillarbox/internal/core/retained"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/metacache"
 	"pillarbox/objstore/client/internal/routing"
@@ -26,7 +27,7 @@ func (c *Client) lacks(ctx context.Context, dir objstore.Ino, name string) (bool
 		return false, err
 	}
 	list, err := askVolume(ctx, c, dir.Volume(), func(ctx context.Context, osd OSD, pg uint32) (list []objstore.DirEntry, err error) {
-		list, index, err = osd.ReadDir(ctx, pg, dir, 0, metacache.NameSetLimit+1, false)
+		list, index, err = osd.ReadDir(retained.With(ctx, c.cache.Retained()), pg, dir, 0, metacache.NameSetLimit+1, false)
 		return list, err
 	})
 	if err != nil && ctx.Err() != nil {

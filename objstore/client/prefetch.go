@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"pillarbox/internal/core/prefetch"
+	"pillarbox/internal/core/retained"
 	"pillarbox/objstore"
 )
 
@@ -22,7 +23,7 @@ func (c *Client) prefetch(ctx context.Context, dir objstore.Ino) error {
 	if err != nil {
 		return onlyUnavailable(err)
 	}
-	b, err := c.fetchBundle(ctx, dir)
+	b, err := c.fetchBundle(retained.With(ctx, c.cache.Retained()), dir)
 	if errors.Is(err, objstore.Unsupported) {
 		_, err = c.readDirThere(ctx, dir, 0, prefetchEntries, true)
 	} else if err == nil {

@@ -121,38 +121,6 @@ func (c *Conn) GetAttr(ctx context.Context, pg uint32, ino objstore.Ino) (objsto
 	return attrFromWire(m), nil
 }
 
-// ReadDir implements client.OSD. Long lists take several calls, and are of no one moment.
-func (c *Conn) ReadDir(ctx context.Context, pg uint32, dir objstore.Ino, after uint64, limit int, attrs bool) (out []objstore.DirEntry, index uint64, err error) {
-	limit = max(limit, 0)
-	for {
-		n := min(limit-len(out), maxEntries)
-		m, err := c.osd().ReadDir(ctx, &osdv1.ReadDirRequest{Pg: pg, Dir: uint64(dir), After: after, Max: uint32(n), Attrs: attrs})
-		if err != nil {
-			return nil, 0, c.fail(ctx, err)
-		}
-		if len(m.GetEntries()) > n {
-			return nil, 0, c.bad("%d entries where %d were asked for", len(m.GetEntries()), n)
-		}
-		if index = m.GetIndex(); len(out) > 0 {
-			index = 0
-		}
-		var d decoder
-		for _, e := range m.GetEntries() {
-			if e.GetCookie() <= after {
-				return nil, 0, c.bad("entries out of order")
-			}
-			after = e.GetCookie()
-			out = append(out, d.entry(e))
-		}
-		if d.err != nil {
-			return nil, 0, c.bad("%v", d.err)
-		}
-		if len(m.GetEntries()) < n || len(out) == limit {
-			return out, index, nil
-		}
-	}
-}
-
 // Readlink implements client.OSD.
 func (c *Conn) Readlink(ctx context.Context, pg uint32, ino objstore.Ino) (string, error) {
 	m, err := c.osd().Readlink(ctx, &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino)})

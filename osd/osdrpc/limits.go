@@ -8,6 +8,7 @@ const (
 	maxMade     = 1 << 12   // changes that a client made by itself, in one call
 	maxHeld     = 1 << 21   // volumes of a group that a client says it knows
 	maxEntries  = 4096      // directory entries in an answer; a Conn asks again for more
+	maxOffered  = 4096      // blocks or bodies that a request offers
 	maxKey      = 4 << 10   // bytes in a key of a group's state
 	maxMembers  = 1 << 10   // members of a group
 	maxOSD      = 1<<31 - 1 // OSD ids

@@ -2,7 +2,6 @@ package osdrpc
 
 import (
 	"context"
-	"fmt"
 
 	"google.golang.org/grpc"
 
@@ -36,14 +35,6 @@ func (o *osdService) GetAttr(ctx context.Context, m *osdv1.InodeRequest) (*osdv1
 		return nil, err
 	}
 	return attrToWire(&a), nil
-}
-
-func (o *osdService) ReadDir(ctx context.Context, m *osdv1.ReadDirRequest) (*osdv1.ReadDirResponse, error) {
-	if m.GetMax() > maxEntries {
-		return nil, fmt.Errorf("list %d entries: %w", m.GetMax(), objstore.Invalid)
-	}
-	es, index, err := o.of(ctx).ReadDir(ctx, m.GetPg(), objstore.Ino(m.GetDir()), m.GetAfter(), int(m.GetMax()), m.GetAttrs())
-	return &osdv1.ReadDirResponse{Entries: each(es, entryToWire), Index: index}, err
 }
 
 func (o *osdService) Readlink(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.ReadlinkResponse, error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"pillarbox/internal/core/prefetch"
+	"pillarbox/internal/core/retained"
 	"pillarbox/objstore"
 	"pillarbox/osd"
 	"pillarbox/osd/osdrpc/osdv1"
@@ -18,8 +19,16 @@ var (
 
 // Prefetch implements prefetch.Source. An older OSD returns Unsupported.
 func (c *Conn) Prefetch(ctx context.Context, pg uint32, ino objstore.Ino) (prefetch.Bundle, error) {
-	m, err := c.osd().Prefetch(ctx, &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino)})
-	return decode(ctx, c, m, err, func(d *decoder, m *osdv1.Bundle) prefetch.Bundle { return d.bundle(m, ino.Volume()) })
+	offer := retained.From(ctx).OfferBundle(ino)
+	m, err := c.osd().Prefetch(ctx, &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino), Offered: chunksToWire(offer.IDs)})
+	b, err := decode(ctx, c, m, err, func(d *decoder, m *osdv1.Bundle) prefetch.Bundle { return d.bundle(m, ino.Volume()) })
+	if err != nil {
+		return prefetch.Bundle{}, err
+	}
+	if err := offer.Complete(b.Files); err != nil {
+		return prefetch.Bundle{}, c.bad("%v", err)
+	}
+	return b, nil
 }
 
 func (d *decoder) bundle(m *osdv1.Bundle, vol objstore.VolumeID) (b prefetch.Bundle) {
@@ -67,7 +76,13 @@ func bundleToWire(b prefetch.Bundle) *osdv1.Bundle {
 }
 
 func (o *osdService) Prefetch(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.Bundle, error) {
+	var d decoder
+	offered := d.chunks(m.GetOffered(), maxOffered)
+	if d.err != nil {
+		return nil, d.err
+	}
 	b, err := prefetchFrom(ctx, o.of(ctx), m.GetPg(), objstore.Ino(m.GetIno()))
+	retained.OmitBodies(b.Files, offered)
 	return bundleToWire(b), err
 }
 

@@ -49,7 +49,7 @@ func IsName(name string) bool {
 
 type contextKey struct{}
 
-// Mark marks the requests that store the data of a mutable file.
+// Mark marks the requests that store or read the data of a mutable file.
 func Mark(ctx context.Context) context.Context { return context.WithValue(ctx, contextKey{}, true) }
 
 // IsMarked reports whether ctx comes from Mark.

@@ -71,6 +71,9 @@ const (
 	DelegationAcquired
 	ListingEdited
 	BatchOverlapped
+	ListingRetained
+	ChunkRetained
+	BundleRetained
 	paths
 )
 
@@ -135,6 +138,9 @@ var names = [paths]string{
 	ListingEdited:           "a client edits a cached listing",
 	BatchOverlapped:         "a client sends a batch while another is in flight",
 	ReadPrefetched:          "a read takes a prefetched body from memory",
+	ListingRetained:         "a client completes a listing with retained entries",
+	ChunkRetained:           "a client reads a retained chunk",
+	BundleRetained:          "a client completes a bundle with a retained body",
 }
 
 func (p Path) String() string { return names[p] }

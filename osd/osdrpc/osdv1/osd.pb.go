@@ -449,9 +449,11 @@ func (x *GroupRequest) GetPg() uint32 {
 }
 
 type InodeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
-	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pg    uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
+	Ino   uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
+	// Only for Prefetch: the bodies whose data the response may omit. Releases up to 0.5 ignore them.
+	Offered       []*ChunkID `protobuf:"bytes,3,rep,name=offered,proto3" json:"offered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -498,6 +500,13 @@ func (x *InodeRequest) GetIno() uint64 {
 		return x.Ino
 	}
 	return 0
+}
+
+func (x *InodeRequest) GetOffered() []*ChunkID {
+	if x != nil {
+		return x.Offered
+	}
+	return nil
 }
 
 type LookupRequest struct {
@@ -777,12 +786,14 @@ func (x *Attr) GetHasXattr() bool {
 }
 
 type ReadDirRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pg            uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
-	Dir           uint64                 `protobuf:"varint,2,opt,name=dir,proto3" json:"dir,omitempty"`
-	After         uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
-	Max           uint32                 `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
-	Attrs         bool                   `protobuf:"varint,5,opt,name=attrs,proto3" json:"attrs,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pg    uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
+	Dir   uint64                 `protobuf:"varint,2,opt,name=dir,proto3" json:"dir,omitempty"`
+	After uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	Max   uint32                 `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
+	Attrs bool                   `protobuf:"varint,5,opt,name=attrs,proto3" json:"attrs,omitempty"`
+	// The entries that the client has; see package retained. Releases up to 0.5 ignore them.
+	Offered       []*ReadDirRequest_Block `protobuf:"bytes,6,rep,name=offered,proto3" json:"offered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -852,10 +863,19 @@ func (x *ReadDirRequest) GetAttrs() bool {
 	return false
 }
 
+func (x *ReadDirRequest) GetOffered() []*ReadDirRequest_Block {
+	if x != nil {
+		return x.Offered
+	}
+	return nil
+}
+
 type ReadDirResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Entries       []*DirEntry            `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Entries []*DirEntry            `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	Index   uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// For each offered block, whether it belongs to the response although entries lacks it.
+	Omitted       []bool `protobuf:"varint,3,rep,packed,name=omitted,proto3" json:"omitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -902,6 +922,13 @@ func (x *ReadDirResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *ReadDirResponse) GetOmitted() []bool {
+	if x != nil {
+		return x.Omitted
+	}
+	return nil
 }
 
 type ReadDirRangeRequest struct {
@@ -8538,6 +8565,58 @@ func (x *ClaimList) GetClaims() []*Claim {
 	return nil
 }
 
+type ReadDirRequest_Block struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Last          uint64                 `protobuf:"varint,1,opt,name=last,proto3" json:"last,omitempty"`
+	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadDirRequest_Block) Reset() {
+	*x = ReadDirRequest_Block{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadDirRequest_Block) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadDirRequest_Block) ProtoMessage() {}
+
+func (x *ReadDirRequest_Block) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadDirRequest_Block.ProtoReflect.Descriptor instead.
+func (*ReadDirRequest_Block) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{11, 0}
+}
+
+func (x *ReadDirRequest_Block) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *ReadDirRequest_Block) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
 type Bundle_Dir struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -8549,7 +8628,7 @@ type Bundle_Dir struct {
 
 func (x *Bundle_Dir) Reset() {
 	*x = Bundle_Dir{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8561,7 +8640,7 @@ func (x *Bundle_Dir) String() string {
 func (*Bundle_Dir) ProtoMessage() {}
 
 func (x *Bundle_Dir) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8609,7 +8688,7 @@ type Bundle_File struct {
 
 func (x *Bundle_File) Reset() {
 	*x = Bundle_File{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8621,7 +8700,7 @@ func (x *Bundle_File) String() string {
 func (*Bundle_File) ProtoMessage() {}
 
 func (x *Bundle_File) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8668,7 +8747,7 @@ type Bundle_Body struct {
 
 func (x *Bundle_Body) Reset() {
 	*x = Bundle_Body{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8680,7 +8759,7 @@ func (x *Bundle_Body) String() string {
 func (*Bundle_Body) ProtoMessage() {}
 
 func (x *Bundle_Body) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8747,10 +8826,11 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x06leader\x18\x02 \x01(\x03R\x06leader\"\x06\n" +
 	"\x04Done\"\x1e\n" +
 	"\fGroupRequest\x12\x0e\n" +
-	"\x02pg\x18\x01 \x01(\rR\x02pg\"0\n" +
+	"\x02pg\x18\x01 \x01(\rR\x02pg\"e\n" +
 	"\fInodeRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x10\n" +
-	"\x03ino\x18\x02 \x01(\x04R\x03ino\"E\n" +
+	"\x03ino\x18\x02 \x01(\x04R\x03ino\x123\n" +
+	"\aoffered\x18\x03 \x03(\v2\x19.pillarbox.osd.v1.ChunkIDR\aoffered\"E\n" +
 	"\rLookupRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x10\n" +
 	"\x03dir\x18\x02 \x01(\x04R\x03dir\x12\x12\n" +
@@ -8775,16 +8855,21 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	" \x01(\x10R\x05mtime\x12\x14\n" +
 	"\x05ctime\x18\v \x01(\x10R\x05ctime\x12\x16\n" +
 	"\x06parent\x18\f \x01(\x04R\x06parent\x12\x1b\n" +
-	"\thas_xattr\x18\r \x01(\bR\bhasXattr\"p\n" +
+	"\thas_xattr\x18\r \x01(\bR\bhasXattr\"\xe7\x01\n" +
 	"\x0eReadDirRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x10\n" +
 	"\x03dir\x18\x02 \x01(\x04R\x03dir\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\x04R\x05after\x12\x10\n" +
 	"\x03max\x18\x04 \x01(\rR\x03max\x12\x14\n" +
-	"\x05attrs\x18\x05 \x01(\bR\x05attrs\"]\n" +
+	"\x05attrs\x18\x05 \x01(\bR\x05attrs\x12@\n" +
+	"\aoffered\x18\x06 \x03(\v2&.pillarbox.osd.v1.ReadDirRequest.BlockR\aoffered\x1a3\n" +
+	"\x05Block\x12\x12\n" +
+	"\x04last\x18\x01 \x01(\x04R\x04last\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"w\n" +
 	"\x0fReadDirResponse\x124\n" +
 	"\aentries\x18\x01 \x03(\v2\x1a.pillarbox.osd.v1.DirEntryR\aentries\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\xae\x01\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
+	"\aomitted\x18\x03 \x03(\bR\aomitted\"\xae\x01\n" +
 	"\x13ReadDirRangeRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x10\n" +
 	"\x03dir\x18\x02 \x01(\x04R\x03dir\x12\x12\n" +
@@ -9419,7 +9504,7 @@ func file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP() []byte {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescData
 }
 
-var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
+var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 138)
 var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*ScrubRequest)(nil),         // 0: pillarbox.osd.v1.ScrubRequest
 	(*Scrubbed)(nil),             // 1: pillarbox.osd.v1.Scrubbed
@@ -9552,234 +9637,237 @@ var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*Claim)(nil),                // 128: pillarbox.osd.v1.Claim
 	(*ClaimList)(nil),            // 129: pillarbox.osd.v1.ClaimList
 	nil,                          // 130: pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
-	(*Bundle_Dir)(nil),           // 131: pillarbox.osd.v1.Bundle.Dir
-	(*Bundle_File)(nil),          // 132: pillarbox.osd.v1.Bundle.File
-	(*Bundle_Body)(nil),          // 133: pillarbox.osd.v1.Bundle.Body
-	nil,                          // 134: pillarbox.osd.v1.ResultsResponse.ResultsEntry
-	nil,                          // 135: pillarbox.osd.v1.ActivitySample.AccountsEntry
-	nil,                          // 136: pillarbox.osd.v1.ActivitySample.ClientsEntry
-	(*raftpb.ConfState)(nil),     // 137: raftpb.ConfState
-	(*raftpb.Message)(nil),       // 138: raftpb.Message
+	(*ReadDirRequest_Block)(nil), // 131: pillarbox.osd.v1.ReadDirRequest.Block
+	(*Bundle_Dir)(nil),           // 132: pillarbox.osd.v1.Bundle.Dir
+	(*Bundle_File)(nil),          // 133: pillarbox.osd.v1.Bundle.File
+	(*Bundle_Body)(nil),          // 134: pillarbox.osd.v1.Bundle.Body
+	nil,                          // 135: pillarbox.osd.v1.ResultsResponse.ResultsEntry
+	nil,                          // 136: pillarbox.osd.v1.ActivitySample.AccountsEntry
+	nil,                          // 137: pillarbox.osd.v1.ActivitySample.ClientsEntry
+	(*raftpb.ConfState)(nil),     // 138: raftpb.ConfState
+	(*raftpb.Message)(nil),       // 139: raftpb.Message
 }
 var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	2,   // 0: pillarbox.osd.v1.Scrubbed.replicas:type_name -> pillarbox.osd.v1.Differing
 	130, // 1: pillarbox.osd.v1.Scrubbed.files_checked:type_name -> pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
 	4,   // 2: pillarbox.osd.v1.Failure.leader:type_name -> pillarbox.osd.v1.Leader
-	10,  // 3: pillarbox.osd.v1.DirEntry.attr:type_name -> pillarbox.osd.v1.Attr
-	9,   // 4: pillarbox.osd.v1.ReadDirResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
-	9,   // 5: pillarbox.osd.v1.ReadDirRangeResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
-	21,  // 6: pillarbox.osd.v1.ExtentsResponse.extents:type_name -> pillarbox.osd.v1.Extent
-	22,  // 7: pillarbox.osd.v1.Extent.chunk:type_name -> pillarbox.osd.v1.ChunkID
-	131, // 8: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
-	132, // 9: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
-	10,  // 10: pillarbox.osd.v1.Bundle.attr:type_name -> pillarbox.osd.v1.Attr
-	22,  // 11: pillarbox.osd.v1.ReadChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 12: pillarbox.osd.v1.PutChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
-	38,  // 13: pillarbox.osd.v1.UsageResponse.accounts:type_name -> pillarbox.osd.v1.DirUsage
-	38,  // 14: pillarbox.osd.v1.QuotasResponse.account:type_name -> pillarbox.osd.v1.DirUsage
-	38,  // 15: pillarbox.osd.v1.QuotasResponse.domain:type_name -> pillarbox.osd.v1.DirUsage
-	42,  // 16: pillarbox.osd.v1.ApplyRequest.request:type_name -> pillarbox.osd.v1.Request
-	48,  // 17: pillarbox.osd.v1.ApplyRequest.change:type_name -> pillarbox.osd.v1.Change
-	10,  // 18: pillarbox.osd.v1.Result.attr:type_name -> pillarbox.osd.v1.Attr
-	10,  // 19: pillarbox.osd.v1.Result.dirs:type_name -> pillarbox.osd.v1.Attr
-	22,  // 20: pillarbox.osd.v1.Result.chunks:type_name -> pillarbox.osd.v1.ChunkID
-	45,  // 21: pillarbox.osd.v1.ApplyMadeRequest.changes:type_name -> pillarbox.osd.v1.Made
-	48,  // 22: pillarbox.osd.v1.Made.change:type_name -> pillarbox.osd.v1.Change
-	47,  // 23: pillarbox.osd.v1.Outcomes.outcomes:type_name -> pillarbox.osd.v1.Outcome
-	3,   // 24: pillarbox.osd.v1.Outcome.failure:type_name -> pillarbox.osd.v1.Failure
-	49,  // 25: pillarbox.osd.v1.Change.create:type_name -> pillarbox.osd.v1.Create
-	50,  // 26: pillarbox.osd.v1.Change.link:type_name -> pillarbox.osd.v1.Link
-	51,  // 27: pillarbox.osd.v1.Change.remove:type_name -> pillarbox.osd.v1.Remove
-	52,  // 28: pillarbox.osd.v1.Change.rename:type_name -> pillarbox.osd.v1.Rename
-	53,  // 29: pillarbox.osd.v1.Change.set_attr:type_name -> pillarbox.osd.v1.SetAttr
-	54,  // 30: pillarbox.osd.v1.Change.write:type_name -> pillarbox.osd.v1.Write
-	59,  // 31: pillarbox.osd.v1.Change.set_xattr:type_name -> pillarbox.osd.v1.SetXattr
-	60,  // 32: pillarbox.osd.v1.Change.remove_xattr:type_name -> pillarbox.osd.v1.RemoveXattr
-	61,  // 33: pillarbox.osd.v1.Change.purge:type_name -> pillarbox.osd.v1.Purge
-	62,  // 34: pillarbox.osd.v1.Change.reserve_volume:type_name -> pillarbox.osd.v1.ReserveVolume
-	63,  // 35: pillarbox.osd.v1.Change.init_volume:type_name -> pillarbox.osd.v1.InitVolume
-	64,  // 36: pillarbox.osd.v1.Change.attach_volume:type_name -> pillarbox.osd.v1.AttachVolume
-	65,  // 37: pillarbox.osd.v1.Change.seal_volume:type_name -> pillarbox.osd.v1.SealVolume
-	66,  // 38: pillarbox.osd.v1.Change.drop_volume:type_name -> pillarbox.osd.v1.DropVolume
-	67,  // 39: pillarbox.osd.v1.Change.pend_volume:type_name -> pillarbox.osd.v1.PendVolume
-	69,  // 40: pillarbox.osd.v1.Change.free_chunks:type_name -> pillarbox.osd.v1.FreeChunks
-	55,  // 41: pillarbox.osd.v1.Change.share:type_name -> pillarbox.osd.v1.Share
-	56,  // 42: pillarbox.osd.v1.Change.move_chunk:type_name -> pillarbox.osd.v1.MoveChunk
-	68,  // 43: pillarbox.osd.v1.Change.reparent:type_name -> pillarbox.osd.v1.Reparent
-	57,  // 44: pillarbox.osd.v1.Change.pack:type_name -> pillarbox.osd.v1.Pack
-	71,  // 45: pillarbox.osd.v1.Change.empty_trash:type_name -> pillarbox.osd.v1.EmptyTrash
-	21,  // 46: pillarbox.osd.v1.Write.extents:type_name -> pillarbox.osd.v1.Extent
-	22,  // 47: pillarbox.osd.v1.MoveChunk.from:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 48: pillarbox.osd.v1.MoveChunk.to:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 49: pillarbox.osd.v1.Pack.to:type_name -> pillarbox.osd.v1.ChunkID
-	58,  // 50: pillarbox.osd.v1.Pack.moves:type_name -> pillarbox.osd.v1.PackMove
-	22,  // 51: pillarbox.osd.v1.PackMove.from:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 52: pillarbox.osd.v1.FreeChunks.chunks:type_name -> pillarbox.osd.v1.ChunkID
-	70,  // 53: pillarbox.osd.v1.EmptyTrash.entries:type_name -> pillarbox.osd.v1.TrashID
-	70,  // 54: pillarbox.osd.v1.TrashRequest.after:type_name -> pillarbox.osd.v1.TrashID
-	70,  // 55: pillarbox.osd.v1.TrashEntry.id:type_name -> pillarbox.osd.v1.TrashID
-	10,  // 56: pillarbox.osd.v1.TrashEntry.attr:type_name -> pillarbox.osd.v1.Attr
-	73,  // 57: pillarbox.osd.v1.TrashResponse.entries:type_name -> pillarbox.osd.v1.TrashEntry
-	84,  // 58: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
-	134, // 59: pillarbox.osd.v1.ResultsResponse.results:type_name -> pillarbox.osd.v1.ResultsResponse.ResultsEntry
-	85,  // 60: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
-	85,  // 61: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
-	89,  // 62: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
-	90,  // 63: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
-	90,  // 64: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
-	85,  // 65: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
-	94,  // 66: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
-	84,  // 67: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
-	96,  // 68: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
-	97,  // 69: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
-	10,  // 70: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
-	22,  // 71: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 72: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
-	106, // 73: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
-	109, // 74: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
-	110, // 75: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
-	137, // 76: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
-	6,   // 77: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
-	112, // 78: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
-	112, // 79: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
-	98,  // 80: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
-	27,  // 81: pillarbox.osd.v1.SnapshotRequest.changed:type_name -> pillarbox.osd.v1.ChangesRequest
-	98,  // 82: pillarbox.osd.v1.SnapshotRequest.plan:type_name -> pillarbox.osd.v1.ChunkList
-	5,   // 83: pillarbox.osd.v1.SnapshotRequest.ready:type_name -> pillarbox.osd.v1.Done
-	109, // 84: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
-	115, // 85: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
-	116, // 86: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
-	114, // 87: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
-	22,  // 88: pillarbox.osd.v1.SnapshotResponse.ready:type_name -> pillarbox.osd.v1.ChunkID
-	118, // 89: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
-	138, // 90: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
-	117, // 91: pillarbox.osd.v1.Beat.responses:type_name -> pillarbox.osd.v1.RaftBatch
-	21,  // 92: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
-	121, // 93: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
-	42,  // 94: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
-	48,  // 95: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
-	126, // 96: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
-	135, // 97: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
-	136, // 98: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
-	128, // 99: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
-	9,   // 100: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
-	21,  // 101: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
-	133, // 102: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
-	22,  // 103: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
-	43,  // 104: pillarbox.osd.v1.ResultsResponse.ResultsEntry.value:type_name -> pillarbox.osd.v1.Result
-	126, // 105: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
-	126, // 106: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
-	8,   // 107: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
-	7,   // 108: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
-	11,  // 109: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
-	13,  // 110: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
-	7,   // 111: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
-	16,  // 112: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
-	7,   // 113: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
-	19,  // 114: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
-	7,   // 115: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
-	6,   // 116: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
-	25,  // 117: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
-	72,  // 118: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
-	26,  // 119: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
-	41,  // 120: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
-	44,  // 121: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
-	120, // 122: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
-	123, // 123: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
-	6,   // 124: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
-	30,  // 125: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
-	32,  // 126: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
-	32,  // 127: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
-	33,  // 128: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
-	124, // 129: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
-	35,  // 130: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
-	7,   // 131: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
-	75,  // 132: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
-	76,  // 133: pillarbox.osd.v1.OSD.Resume:input_type -> pillarbox.osd.v1.ResumeRequest
-	78,  // 134: pillarbox.osd.v1.OSD.Results:input_type -> pillarbox.osd.v1.ResultsRequest
-	80,  // 135: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
-	81,  // 136: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
-	82,  // 137: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
-	86,  // 138: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
-	87,  // 139: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
-	27,  // 140: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
-	6,   // 141: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
-	93,  // 142: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
-	98,  // 143: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
-	98,  // 144: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
-	22,  // 145: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
-	98,  // 146: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
-	99,  // 147: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	99,  // 148: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	6,   // 149: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
-	127, // 150: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
-	6,   // 151: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
-	111, // 152: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	104, // 153: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
-	107, // 154: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
-	6,   // 155: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
-	39,  // 156: pillarbox.osd.v1.Peer.TrashWeight:input_type -> pillarbox.osd.v1.TrashWeightRequest
-	117, // 157: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
-	111, // 158: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	0,   // 159: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
-	9,   // 160: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
-	10,  // 161: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
-	12,  // 162: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
-	14,  // 163: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
-	15,  // 164: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
-	17,  // 165: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
-	18,  // 166: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
-	20,  // 167: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
-	23,  // 168: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
-	24,  // 169: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
-	29,  // 170: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
-	74,  // 171: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
-	98,  // 172: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
-	43,  // 173: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
-	46,  // 174: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
-	122, // 175: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
-	43,  // 176: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
-	5,   // 177: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
-	31,  // 178: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
-	5,   // 179: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
-	5,   // 180: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
-	34,  // 181: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
-	125, // 182: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
-	36,  // 183: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
-	37,  // 184: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
-	92,  // 185: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
-	77,  // 186: pillarbox.osd.v1.OSD.Resume:output_type -> pillarbox.osd.v1.ResumeResponse
-	79,  // 187: pillarbox.osd.v1.OSD.Results:output_type -> pillarbox.osd.v1.ResultsResponse
-	5,   // 188: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
-	5,   // 189: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
-	83,  // 190: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
-	91,  // 191: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
-	88,  // 192: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
-	28,  // 193: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
-	108, // 194: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
-	95,  // 195: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
-	101, // 196: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
-	100, // 197: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
-	102, // 198: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
-	5,   // 199: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
-	101, // 200: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
-	101, // 201: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
-	103, // 202: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
-	129, // 203: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
-	108, // 204: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
-	113, // 205: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	105, // 206: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
-	5,   // 207: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
-	5,   // 208: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
-	40,  // 209: pillarbox.osd.v1.Peer.TrashWeight:output_type -> pillarbox.osd.v1.TrashWeightResponse
-	119, // 210: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
-	113, // 211: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	1,   // 212: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
-	160, // [160:213] is the sub-list for method output_type
-	107, // [107:160] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	22,  // 3: pillarbox.osd.v1.InodeRequest.offered:type_name -> pillarbox.osd.v1.ChunkID
+	10,  // 4: pillarbox.osd.v1.DirEntry.attr:type_name -> pillarbox.osd.v1.Attr
+	131, // 5: pillarbox.osd.v1.ReadDirRequest.offered:type_name -> pillarbox.osd.v1.ReadDirRequest.Block
+	9,   // 6: pillarbox.osd.v1.ReadDirResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
+	9,   // 7: pillarbox.osd.v1.ReadDirRangeResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
+	21,  // 8: pillarbox.osd.v1.ExtentsResponse.extents:type_name -> pillarbox.osd.v1.Extent
+	22,  // 9: pillarbox.osd.v1.Extent.chunk:type_name -> pillarbox.osd.v1.ChunkID
+	132, // 10: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
+	133, // 11: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
+	10,  // 12: pillarbox.osd.v1.Bundle.attr:type_name -> pillarbox.osd.v1.Attr
+	22,  // 13: pillarbox.osd.v1.ReadChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 14: pillarbox.osd.v1.PutChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
+	38,  // 15: pillarbox.osd.v1.UsageResponse.accounts:type_name -> pillarbox.osd.v1.DirUsage
+	38,  // 16: pillarbox.osd.v1.QuotasResponse.account:type_name -> pillarbox.osd.v1.DirUsage
+	38,  // 17: pillarbox.osd.v1.QuotasResponse.domain:type_name -> pillarbox.osd.v1.DirUsage
+	42,  // 18: pillarbox.osd.v1.ApplyRequest.request:type_name -> pillarbox.osd.v1.Request
+	48,  // 19: pillarbox.osd.v1.ApplyRequest.change:type_name -> pillarbox.osd.v1.Change
+	10,  // 20: pillarbox.osd.v1.Result.attr:type_name -> pillarbox.osd.v1.Attr
+	10,  // 21: pillarbox.osd.v1.Result.dirs:type_name -> pillarbox.osd.v1.Attr
+	22,  // 22: pillarbox.osd.v1.Result.chunks:type_name -> pillarbox.osd.v1.ChunkID
+	45,  // 23: pillarbox.osd.v1.ApplyMadeRequest.changes:type_name -> pillarbox.osd.v1.Made
+	48,  // 24: pillarbox.osd.v1.Made.change:type_name -> pillarbox.osd.v1.Change
+	47,  // 25: pillarbox.osd.v1.Outcomes.outcomes:type_name -> pillarbox.osd.v1.Outcome
+	3,   // 26: pillarbox.osd.v1.Outcome.failure:type_name -> pillarbox.osd.v1.Failure
+	49,  // 27: pillarbox.osd.v1.Change.create:type_name -> pillarbox.osd.v1.Create
+	50,  // 28: pillarbox.osd.v1.Change.link:type_name -> pillarbox.osd.v1.Link
+	51,  // 29: pillarbox.osd.v1.Change.remove:type_name -> pillarbox.osd.v1.Remove
+	52,  // 30: pillarbox.osd.v1.Change.rename:type_name -> pillarbox.osd.v1.Rename
+	53,  // 31: pillarbox.osd.v1.Change.set_attr:type_name -> pillarbox.osd.v1.SetAttr
+	54,  // 32: pillarbox.osd.v1.Change.write:type_name -> pillarbox.osd.v1.Write
+	59,  // 33: pillarbox.osd.v1.Change.set_xattr:type_name -> pillarbox.osd.v1.SetXattr
+	60,  // 34: pillarbox.osd.v1.Change.remove_xattr:type_name -> pillarbox.osd.v1.RemoveXattr
+	61,  // 35: pillarbox.osd.v1.Change.purge:type_name -> pillarbox.osd.v1.Purge
+	62,  // 36: pillarbox.osd.v1.Change.reserve_volume:type_name -> pillarbox.osd.v1.ReserveVolume
+	63,  // 37: pillarbox.osd.v1.Change.init_volume:type_name -> pillarbox.osd.v1.InitVolume
+	64,  // 38: pillarbox.osd.v1.Change.attach_volume:type_name -> pillarbox.osd.v1.AttachVolume
+	65,  // 39: pillarbox.osd.v1.Change.seal_volume:type_name -> pillarbox.osd.v1.SealVolume
+	66,  // 40: pillarbox.osd.v1.Change.drop_volume:type_name -> pillarbox.osd.v1.DropVolume
+	67,  // 41: pillarbox.osd.v1.Change.pend_volume:type_name -> pillarbox.osd.v1.PendVolume
+	69,  // 42: pillarbox.osd.v1.Change.free_chunks:type_name -> pillarbox.osd.v1.FreeChunks
+	55,  // 43: pillarbox.osd.v1.Change.share:type_name -> pillarbox.osd.v1.Share
+	56,  // 44: pillarbox.osd.v1.Change.move_chunk:type_name -> pillarbox.osd.v1.MoveChunk
+	68,  // 45: pillarbox.osd.v1.Change.reparent:type_name -> pillarbox.osd.v1.Reparent
+	57,  // 46: pillarbox.osd.v1.Change.pack:type_name -> pillarbox.osd.v1.Pack
+	71,  // 47: pillarbox.osd.v1.Change.empty_trash:type_name -> pillarbox.osd.v1.EmptyTrash
+	21,  // 48: pillarbox.osd.v1.Write.extents:type_name -> pillarbox.osd.v1.Extent
+	22,  // 49: pillarbox.osd.v1.MoveChunk.from:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 50: pillarbox.osd.v1.MoveChunk.to:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 51: pillarbox.osd.v1.Pack.to:type_name -> pillarbox.osd.v1.ChunkID
+	58,  // 52: pillarbox.osd.v1.Pack.moves:type_name -> pillarbox.osd.v1.PackMove
+	22,  // 53: pillarbox.osd.v1.PackMove.from:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 54: pillarbox.osd.v1.FreeChunks.chunks:type_name -> pillarbox.osd.v1.ChunkID
+	70,  // 55: pillarbox.osd.v1.EmptyTrash.entries:type_name -> pillarbox.osd.v1.TrashID
+	70,  // 56: pillarbox.osd.v1.TrashRequest.after:type_name -> pillarbox.osd.v1.TrashID
+	70,  // 57: pillarbox.osd.v1.TrashEntry.id:type_name -> pillarbox.osd.v1.TrashID
+	10,  // 58: pillarbox.osd.v1.TrashEntry.attr:type_name -> pillarbox.osd.v1.Attr
+	73,  // 59: pillarbox.osd.v1.TrashResponse.entries:type_name -> pillarbox.osd.v1.TrashEntry
+	84,  // 60: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
+	135, // 61: pillarbox.osd.v1.ResultsResponse.results:type_name -> pillarbox.osd.v1.ResultsResponse.ResultsEntry
+	85,  // 62: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
+	85,  // 63: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
+	89,  // 64: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
+	90,  // 65: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
+	90,  // 66: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
+	85,  // 67: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
+	94,  // 68: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
+	84,  // 69: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
+	96,  // 70: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
+	97,  // 71: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
+	10,  // 72: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
+	22,  // 73: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 74: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
+	106, // 75: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
+	109, // 76: pillarbox.osd.v1.GroupPieces.pieces:type_name -> pillarbox.osd.v1.GroupPiece
+	110, // 77: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
+	138, // 78: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
+	6,   // 79: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
+	112, // 80: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
+	112, // 81: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
+	98,  // 82: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
+	27,  // 83: pillarbox.osd.v1.SnapshotRequest.changed:type_name -> pillarbox.osd.v1.ChangesRequest
+	98,  // 84: pillarbox.osd.v1.SnapshotRequest.plan:type_name -> pillarbox.osd.v1.ChunkList
+	5,   // 85: pillarbox.osd.v1.SnapshotRequest.ready:type_name -> pillarbox.osd.v1.Done
+	109, // 86: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
+	115, // 87: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
+	116, // 88: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
+	114, // 89: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
+	22,  // 90: pillarbox.osd.v1.SnapshotResponse.ready:type_name -> pillarbox.osd.v1.ChunkID
+	118, // 91: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
+	139, // 92: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
+	117, // 93: pillarbox.osd.v1.Beat.responses:type_name -> pillarbox.osd.v1.RaftBatch
+	21,  // 94: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
+	121, // 95: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
+	42,  // 96: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
+	48,  // 97: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
+	126, // 98: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
+	136, // 99: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
+	137, // 100: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
+	128, // 101: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
+	9,   // 102: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
+	21,  // 103: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
+	134, // 104: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
+	22,  // 105: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
+	43,  // 106: pillarbox.osd.v1.ResultsResponse.ResultsEntry.value:type_name -> pillarbox.osd.v1.Result
+	126, // 107: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	126, // 108: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	8,   // 109: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
+	7,   // 110: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
+	11,  // 111: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
+	13,  // 112: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
+	7,   // 113: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
+	16,  // 114: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
+	7,   // 115: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
+	19,  // 116: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
+	7,   // 117: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
+	6,   // 118: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
+	25,  // 119: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
+	72,  // 120: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
+	26,  // 121: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
+	41,  // 122: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
+	44,  // 123: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
+	120, // 124: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
+	123, // 125: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
+	6,   // 126: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
+	30,  // 127: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
+	32,  // 128: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
+	32,  // 129: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
+	33,  // 130: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
+	124, // 131: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
+	35,  // 132: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
+	7,   // 133: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
+	75,  // 134: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
+	76,  // 135: pillarbox.osd.v1.OSD.Resume:input_type -> pillarbox.osd.v1.ResumeRequest
+	78,  // 136: pillarbox.osd.v1.OSD.Results:input_type -> pillarbox.osd.v1.ResultsRequest
+	80,  // 137: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
+	81,  // 138: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
+	82,  // 139: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
+	86,  // 140: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
+	87,  // 141: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
+	27,  // 142: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
+	6,   // 143: pillarbox.osd.v1.OSD.State:input_type -> pillarbox.osd.v1.GroupRequest
+	93,  // 144: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
+	98,  // 145: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
+	98,  // 146: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
+	22,  // 147: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
+	98,  // 148: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
+	99,  // 149: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	99,  // 150: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	6,   // 151: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
+	127, // 152: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
+	6,   // 153: pillarbox.osd.v1.Peer.PullGroup:input_type -> pillarbox.osd.v1.GroupRequest
+	111, // 154: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	104, // 155: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
+	107, // 156: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
+	6,   // 157: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
+	39,  // 158: pillarbox.osd.v1.Peer.TrashWeight:input_type -> pillarbox.osd.v1.TrashWeightRequest
+	117, // 159: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
+	111, // 160: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	0,   // 161: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
+	9,   // 162: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
+	10,  // 163: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
+	12,  // 164: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
+	14,  // 165: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
+	15,  // 166: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
+	17,  // 167: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
+	18,  // 168: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
+	20,  // 169: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
+	23,  // 170: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
+	24,  // 171: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
+	29,  // 172: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
+	74,  // 173: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
+	98,  // 174: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
+	43,  // 175: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
+	46,  // 176: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
+	122, // 177: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
+	43,  // 178: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
+	5,   // 179: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
+	31,  // 180: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
+	5,   // 181: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
+	5,   // 182: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
+	34,  // 183: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
+	125, // 184: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
+	36,  // 185: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
+	37,  // 186: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
+	92,  // 187: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
+	77,  // 188: pillarbox.osd.v1.OSD.Resume:output_type -> pillarbox.osd.v1.ResumeResponse
+	79,  // 189: pillarbox.osd.v1.OSD.Results:output_type -> pillarbox.osd.v1.ResultsResponse
+	5,   // 190: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
+	5,   // 191: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
+	83,  // 192: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
+	91,  // 193: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
+	88,  // 194: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
+	28,  // 195: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
+	108, // 196: pillarbox.osd.v1.OSD.State:output_type -> pillarbox.osd.v1.GroupPieces
+	95,  // 197: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
+	101, // 198: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
+	100, // 199: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
+	102, // 200: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
+	5,   // 201: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
+	101, // 202: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
+	101, // 203: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
+	103, // 204: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
+	129, // 205: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
+	108, // 206: pillarbox.osd.v1.Peer.PullGroup:output_type -> pillarbox.osd.v1.GroupPieces
+	113, // 207: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	105, // 208: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
+	5,   // 209: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
+	5,   // 210: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
+	40,  // 211: pillarbox.osd.v1.Peer.TrashWeight:output_type -> pillarbox.osd.v1.TrashWeightResponse
+	119, // 212: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
+	113, // 213: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	1,   // 214: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
+	162, // [162:215] is the sub-list for method output_type
+	109, // [109:162] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_osd_osdrpc_osdv1_osd_proto_init() }
@@ -9826,7 +9914,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_osd_osdrpc_osdv1_osd_proto_rawDesc), len(file_osd_osdrpc_osdv1_osd_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   137,
+			NumMessages:   138,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

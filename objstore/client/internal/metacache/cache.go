@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/core/retained"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/lease"
 )
@@ -24,6 +25,8 @@ const (
 type Cache struct {
 	enabled atomic.Bool
 	max     int64 // bytes of memory, approximately
+
+	retained retained.Cache // shares max; see evict
 
 	mu      sync.Mutex
 	volumes map[objstore.VolumeID]*volumeCache
@@ -77,6 +80,14 @@ func (c *Cache) SetEnabled(on bool) { c.enabled.Store(on) }
 
 // Enabled reports whether caching is on.
 func (c *Cache) Enabled() bool { return c.enabled.Load() }
+
+// Retained returns the data that outlives invalidations, or nil if caching is off.
+func (c *Cache) Retained() *retained.Cache {
+	if !c.enabled.Load() {
+		return nil
+	}
+	return &c.retained
+}
 
 // volume returns the cache of a volume, and creates it if necessary.
 func (c *Cache) volume(v objstore.VolumeID) *volumeCache {

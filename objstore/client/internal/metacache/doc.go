@@ -45,6 +45,6 @@
 //
 // # Concurrency
 //
-// Any goroutine may call a Cache. One mutex guards all its state, and is a leaf. The exported
-// methods take it, and the others need it.
+// Any goroutine may call a Cache. One mutex guards all its state. The exported methods take it,
+// and the others need it. Only the mutex of the retained.Cache is taken under it.
 package metacache

@@ -13,6 +13,7 @@ import (
 const (
 	evictionSample = 16 // volumes that compete for each eviction
 	rootShare      = 8  // a full cache trims the root volume above 1/rootShare of its size
+	retainedShare  = 8  // a full cache leaves 1/retainedShare of its size to retained data
 )
 
 // use marks a volume as used now.
@@ -21,9 +22,10 @@ func (c *Cache) use(v objstore.VolumeID, vc *volumeCache) {
 	vc.lastUse, vc.usedAt, c.latest = c.uses, time.Now(), v
 }
 
-// evict drops entries until the cache is within its limit.
+// evict drops entries until the cache is within its limit. Retained data may use all free memory.
 func (c *Cache) evict() {
-	for c.size+c.bodies.size > c.max && len(c.volumes) > 0 {
+	retainedSize := c.retained.SetLimit(max(c.max/retainedShare, c.max-c.size-c.bodies.size))
+	for c.size+c.bodies.size+retainedSize > c.max && len(c.volumes) > 0 {
 		// A trim walks the whole volume, so it waits until the volume has doubled.
 		if root := c.volumes[objstore.RootVolume]; root != nil && root.size > max(c.max/rootShare, 2*root.trimmedSize) {
 			c.retain(root, c.activePaths(root))

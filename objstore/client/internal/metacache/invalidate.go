@@ -30,7 +30,9 @@ func (c *Cache) Invalidate(v objstore.VolumeID) {
 }
 
 // InvalidateFunc drops the volumes that in selects. It calls in for every cached volume, under the mutex.
+// Unlike Invalidate, it also drops their retained data, because a group with a new leader may have gone back.
 func (c *Cache) InvalidateFunc(in func(objstore.VolumeID) bool) {
+	c.retained.Drop(in)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for v := range c.volumes {

@@ -22,6 +22,6 @@ func (c *Cache) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.stats
-	s.Bytes, s.MaxBytes = c.size+c.bodies.size, c.max
+	s.Bytes, s.MaxBytes = c.size+c.bodies.size+c.retained.Size(), c.max
 	return s
 }
