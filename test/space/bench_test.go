@@ -43,12 +43,28 @@ func TestBenchSpace(t *testing.T) {
 		{"One copy", func(t *testing.T, set mail, encrypted bool) int64 {
 			return freshStore(t, set, harness.Options{Args: encryption(t, encrypted)})
 		}},
+		{"Three servers", replicatedCluster},
 		{"Cold, 4+2 on six OSDs", coldCluster},
 	} {
 		row(store.name, func(t *testing.T, set mail) int64 { return store.use(t, set, false) })
 		row(store.name+", encrypted", func(t *testing.T, set mail) int64 { return store.use(t, set, true) })
 	}
 	fmt.Printf("\n%s\nAfter purging half of the real mail: %.2f times a fresh store\n", table, afterPurge(t, corpus))
+}
+
+// replicatedCluster returns the disk use of a set on three stopped OSDs, with the default pools.
+func replicatedCluster(t *testing.T, set mail, encrypted bool) int64 {
+	dir := t.TempDir()
+	c := harness.StartClusterIn(t, dir)
+	c.AwaitHealthy()
+	n := harness.Start(t, harness.Options{Conf: c.Conf, Args: encryption(t, encrypted)})
+	set.deliver(t, n.Mount)
+	set.read(t, n.Mount)
+	n.Term()
+	for _, osd := range c.OSDs {
+		check(t, osd.Stop())
+	}
+	return diskUse(t, dir)
 }
 
 // childTime returns the CPU time of all child processes that have ended.
