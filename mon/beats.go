@@ -5,8 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/expiring"
@@ -20,6 +24,7 @@ type Beats struct {
 	entry *expiring.Entry
 
 	last   *Report // as stored; a pointer keeps Beats comparable
+	value  string  // last, encoded
 	stored time.Time
 }
 
@@ -50,16 +55,17 @@ func (b *Beats) Beat(ctx context.Context, r Report) error {
 			return err
 		}
 	}
-	if !b.due(r) {
+	if !b.due(ctx, r) {
 		return nil
 	}
 	encoded, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
+	b.value = db.Seal(b.key, encoded)
 	bookmark, err := b.bookmarkWrites(ctx, r)
 	if err == nil {
-		err = b.entry.Set(ctx, db.Seal(b.key, encoded), bookmark...)
+		err = b.entry.Set(ctx, b.value, bookmark...)
 	}
 	if err != nil {
 		b.last = nil
@@ -69,9 +75,8 @@ func (b *Beats) Beat(ctx context.Context, r Report) error {
 	return nil
 }
 
-// due reports whether a report must be stored now. Even an unchanged one is stored again
-// after a while, because a late write of the OSD's previous monitor can have replaced it.
-func (b *Beats) due(r Report) bool {
+// due reports whether a report must be stored now.
+func (b *Beats) due(ctx context.Context, r Report) bool {
 	switch age := time.Since(b.stored); {
 	case b.last == nil:
 		return true
@@ -79,8 +84,27 @@ func (b *Beats) due(r Report) bool {
 		return !reflect.DeepEqual(withoutCounters(r), withoutCounters(*b.last))
 	case age < jitterDelay:
 		return !reflect.DeepEqual(withoutJitter(r), withoutJitter(*b.last))
+	case age < refreshDelay:
+		return !reflect.DeepEqual(withoutFastProbes(r), withoutFastProbes(*b.last)) || !b.stillValid(ctx)
 	}
 	return true
+}
+
+// stillValid reports whether all monitors are known to use the last stored report. In doubt, the caller
+// writes it again. If that fails, the OSD turns to another monitor.
+func (b *Beats) stillValid(ctx context.Context) bool {
+	if b.m.quorum.failing.Load() { // the local reads may be out of date
+		return false
+	}
+	// A late write for the OSD's previous connection can have replaced or removed the report.
+	own, err := b.m.client.Get(ctx, b.key, clientv3.WithSerializable())
+	if err != nil || len(own.Kvs) == 0 || string(own.Kvs[0].Value) != b.value {
+		return false
+	}
+	// A monitor writes its key when it starts, and then needs a new report; see noteOldReports.
+	mons, err := b.m.client.Get(ctx, prefixMon, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithSerializable())
+	startedLater := func(mon *mvccpb.KeyValue) bool { return mon.ModRevision > own.Kvs[0].ModRevision }
+	return err == nil && !slices.ContainsFunc(mons.Kvs, startedLater)
 }
 
 // End notes that the connection has ended. That alone does not mark the OSD down,

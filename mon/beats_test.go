@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"pillarbox/mon/internal/expiring"
+	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
 
@@ -65,6 +66,61 @@ func TestEndedConnectionLeavesNewerReport(t *testing.T) {
 			t.Errorf("osd.%d: the report outlasts its connection", osd)
 		}
 	}
+}
+
+func TestIdleReportIsStoredOnlyWhenNeeded(t *testing.T) {
+	m := open(t, t.TempDir())
+	for _, c := range []struct {
+		name   string
+		event  func(*Beats)
+		change func(*Report)
+		writes int64
+	}{
+		{name: "unchanged"},
+		{name: "fast probes", change: func(r *Report) { r.Latency.Disk, r.Latency.Peers[1] = new(int64(30)), 7 }},
+		{name: "slower disk", change: func(r *Report) { r.Latency.Disk = new(int64(31)) }, writes: 1},
+		{name: "slow peer", change: func(r *Report) { r.Latency.Peers[2] = 150 }, writes: 1},
+		{name: "new peer", change: func(r *Report) { r.Latency.Peers[3] = 0 }, writes: 1},
+		{name: "no disk probe", change: func(r *Report) { r.Latency.Disk = nil }, writes: 1},
+		{name: "no probes", change: func(r *Report) { r.Latency = nil }, writes: 1},
+		{name: "less space", change: func(r *Report) { r.Free-- }, writes: 1},
+		{name: "old", event: func(b *Beats) { b.stored = b.stored.Add(-refreshDelay) }, writes: 1},
+		{name: "replaced", event: func(*Beats) { beating(t, m, 0, "late") }, writes: 1},
+		{name: "removed", event: func(*Beats) { beating(t, m, 0, "late").End(t.Context()) }, writes: 1},
+		{name: "monitor starts", event: func(*Beats) {
+			must(t, m.present(t.Context(), objstore.MonInfo{Name: "mon.b"}, &presence{announced: true}))
+		}, writes: 1},
+		{name: "quorum in doubt", event: func(*Beats) { m.quorum.failing.Store(true) }, writes: 10},
+	} {
+		idle := func() Report {
+			return Report{Total: 1e12, Free: 5e11, Latency: &LatencyReport{Disk: new(int64(2)), Peers: map[int]int64{1: 0, 2: 149}}}
+		}
+		b, r := beating(t, m, 0, ""), idle()
+		must(t, b.Beat(t.Context(), idle()))
+		if c.event != nil {
+			c.event(b)
+		} else if c.change != nil {
+			c.change(&r)
+		}
+		before := reportWrites(t, b)
+		for range 10 {
+			b.stored = b.stored.Add(-jitterDelay)
+			must(t, b.Beat(t.Context(), r))
+		}
+		if n := reportWrites(t, b) - before; n != c.writes {
+			t.Errorf("%s: %d writes, want %d", c.name, n, c.writes)
+		}
+	}
+}
+
+// reportWrites counts the writes of a report since it was last absent.
+func reportWrites(t *testing.T, b *Beats) int64 {
+	t.Helper()
+	res, err := b.m.client.Get(t.Context(), b.key)
+	if must(t, err); len(res.Kvs) == 0 {
+		return 0
+	}
+	return res.Kvs[0].Version
 }
 
 func TestRepeatedBootNeedsNoEpoch(t *testing.T) {

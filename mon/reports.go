@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/failure"
 )
 
 const (
@@ -22,6 +23,8 @@ const (
 	countersAtOnce = 64
 	// readsPerDelay is how often the periodic checks read all reports within one counterDelay.
 	readsPerDelay = 4
+	// refreshDelay is how long changes that affect no decision may wait.
+	refreshDelay = 10 * time.Minute
 	// jitterDelay is how long changes below the following steps may wait.
 	jitterDelay = 5 * time.Second
 
@@ -120,6 +123,22 @@ func withoutJitter(r Report) Report {
 	if r.Latency != nil {
 		r.Latency = coarseLatency(*r.Latency)
 	}
+	return r
+}
+
+// withoutFastProbes makes all latencies equal that failure handling does not distinguish.
+func withoutFastProbes(r Report) Report {
+	if r.Latency == nil {
+		return r
+	}
+	l := &LatencyReport{Peers: map[int]int64{}}
+	if r.Latency.Disk != nil {
+		l.Disk = new(max(*r.Latency.Disk, failure.FastMillis))
+	}
+	for id, ms := range r.Latency.Peers {
+		l.Peers[id] = max(ms, failure.FastMillis)
+	}
+	r.Latency = l
 	return r
 }
 

@@ -18,6 +18,8 @@ const (
 	// It stays slow down to half of that.
 	slowMillis = 150
 	slowFactor = 5
+	// FastMillis is the latency up to which the exact value affects no verdict, on this OSD or another.
+	FastMillis = slowMillis / slowFactor
 
 	// slowAfter is how long an OSD must be slow before it is marked.
 	slowAfter = 5 * time.Second
