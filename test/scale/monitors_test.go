@@ -38,6 +38,7 @@ type controlPlane struct {
 	*fleet
 	cluster  *cluster
 	monitors []*harness.Process
+	disks    []disk     // of the monitors
 	members  []*process // the OSDs by ID, then the mounts; nil while stopped
 }
 
@@ -85,7 +86,7 @@ func TestMonitors(t *testing.T) {
 	check(t, err)
 	memory, _ := memoryOf(t, c.monitors...)
 	first := c.monitors[0]
-	c.monitors = c.monitors[1:]
+	c.monitors, c.disks = c.monitors[1:], c.disks[1:]
 	c.phase("A monitor stops", func() { check(t, first.Stop()); time.Sleep(steadyTime) })
 	fmt.Printf("\n%d groups per pool, a map of %d kB, a status of %d kB, %.0f MiB per monitor\n",
 		cm.Meta().PGs, len(c.latest().encoded)/1000, len(statusJSON)/1000, memory/mib)
@@ -98,10 +99,12 @@ func (c *controlPlane) run(args ...string) string {
 func (c *controlPlane) startMonitors() (cm *objstore.Map) {
 	for i := range 3 {
 		name, addr := fmt.Sprint("mon.m", i), harness.FreePort(c.t)
-		flags := []string{"--data", c.cluster.path(name), "--addr", addr, "--peer-addr", harness.FreePort(c.t)}
+		c.disks = append(c.disks, newDisk(c.t))
+		data := c.disks[i].dir + "/data"
+		flags := []string{"--data", data, "--addr", addr, "--peer-addr", harness.FreePort(c.t)}
 		if i == 0 {
 			c.run(append([]string{"init"}, flags...)...)
-			cm = c.addOSDs(c.cluster.path(name))
+			cm = c.addOSDs(data)
 		} else {
 			flags = append(flags, "--token", c.run("token", "create", "mon", name))
 		}
@@ -178,10 +181,10 @@ func (c *controlPlane) await(what string, done func() bool) {
 
 // phase prints the cost of an event until the cluster has settled, or until the time limit.
 func (c *controlPlane) phase(name string, event func()) {
-	began, cpu, written := time.Now(), cpuOf(c.t, c.monitors...), writtenBy(c.t, c.monitors...)
+	began, cpu, written := time.Now(), cpuOf(c.t, c.monitors...), writtenTo(c.t, c.disks)
 	defer func() {
 		fmt.Printf("| %s | %.1f | %.1f | %d | %d | %d | %d |\n", name, time.Since(began).Seconds(), (cpuOf(c.t, c.monitors...) - cpu).Seconds(),
-			(writtenBy(c.t, c.monitors...)-written)/1e6, c.views.Swap(0), c.mapBytes.Swap(0)/1e6, c.falseDown.Swap(0))
+			(writtenTo(c.t, c.disks)-written)/1e6, c.views.Swap(0), c.mapBytes.Swap(0)/1e6, c.falseDown.Swap(0))
 	}()
 	c.ready = make(chan struct{})
 	event()

@@ -181,6 +181,6 @@ func (b *bench) catchUp() {
 	}
 	b.row("Catch-up: mail missed, MiB", "%.1f", func(i int) float64 { return float64(b.stores[i].delivered.Load()) / mib })
 	b.row("Catch-up: received, MiB", "%.1f", func(i int) float64 { return float64(used[i].received) / mib })
-	b.row("Catch-up: written, MiB", "%.1f", func(i int) float64 { return float64(used[i].written) / mib })
+	b.row("Catch-up: page cache dirtied, MiB", "%.1f", func(i int) float64 { return float64(used[i].dirtied) / mib })
 	b.row("Catch-up: CPU of the OSD, s", "%.1f", func(i int) float64 { return used[i].cpu.Seconds() })
 }

@@ -21,17 +21,17 @@ import (
 type usage struct {
 	cpu      time.Duration
 	received int64 // bytes, on the TCP connections that are open now
-	written  int64 // bytes, to storage
+	dirtied  int64 // bytes of page cache; the device may write far less
 }
 
 func (u usage) minus(v usage) usage {
-	return usage{u.cpu - v.cpu, u.received - v.received, u.written - v.written}
+	return usage{u.cpu - v.cpu, u.received - v.received, u.dirtied - v.dirtied}
 }
 
 var bytesReceived = regexp.MustCompile(`\bbytes_received:(\d+)`)
 
 func usageOf(t *testing.T, procs ...*harness.Process) (u usage) {
-	u.cpu, u.written = cpuOf(t, procs...), writtenBy(t, procs...)
+	u.cpu, u.dirtied = cpuOf(t, procs...), dirtiedBy(t, procs...)
 	sockets, err := exec.Command("ss", "--tcp", "--info", "--processes", "--numeric", "--oneline").Output()
 	check(t, err)
 	for _, p := range procs {
@@ -46,7 +46,7 @@ func usageOf(t *testing.T, procs ...*harness.Process) (u usage) {
 	return u
 }
 
-func writtenBy(t *testing.T, procs ...*harness.Process) (bytes int64) {
+func dirtiedBy(t *testing.T, procs ...*harness.Process) (bytes int64) {
 	for _, p := range procs {
 		io, err := proc(t, p).IO()
 		check(t, err)
