@@ -150,7 +150,7 @@ test: runner
 test-suites: runner test-suites-deps
 	$(RUNNER) -short -except '$(QUICK)' $(SUITE_PACKAGES)
 
-test-ci: lint test-suites
+test-ci: lint test-suites test-cost
 
 # The Debian releases whose kernels `make test-kernels` boots: Linux 6.1 and 5.10.
 KERNELS ?= bookworm bullseye
@@ -159,7 +159,17 @@ TESTS ?=
 
 .PHONY: test-kernels kernel-deps
 test-kernels: $(KERNELS:%=.cache/kernel/%) | kernel-deps
-	TESTS='$(value TESTS)' test/kernels/run.sh $^
+	TESTS='$(value TESTS)' test/kernels/run.sh compat $^
+
+# Limits the requests, syncs and allocations of Dovecot's commands; see test/e2e/cost_test.go.
+.PHONY: test-cost
+test-cost: .cache/kernel/bookworm | kernel-deps
+	TESTS= test/kernels/run.sh cost $^
+
+# Times Dovecot's commands in the same guest. TESTS selects among ext4, nfs, pillarbox and cephfs.
+.PHONY: bench-nfs
+bench-nfs: .cache/kernel/bookworm | kernel-deps cephfs-deps
+	TESTS='$(value TESTS)' test/kernels/run.sh bench $^
 
 kernel-deps: modules
 	@test/install.sh kernels

@@ -6,7 +6,7 @@
 #   test/install.sh site     also for `make run-site`
 #   test/install.sh suites   also for `make test-suites`
 #   test/install.sh full     also for `make test-full`
-#   test/install.sh kernels  for `make test-kernels`
+#   test/install.sh kernels  for `make test-kernels`, `make test-cost` and `make bench-nfs`
 #
 # Run again it finds everything in place and does not call apt. Postfix, Exim,
 # Courier and maildrop exclude one another, or a real server of this machine, as
@@ -149,7 +149,8 @@ suite_deps() {
 
 kernel_deps() {
 	install_service dovecot-core dovecot.service dovecot.socket
-	apt_install qemu-system-x86 kmod cpio xz-utils e2fsprogs iproute2 debian-archive-keyring netbase
+	apt_install qemu-system-x86 kmod cpio xz-utils e2fsprogs iproute2 nftables debian-archive-keyring netbase \
+		dovecot-imapd dovecot-pop3d dovecot-lmtpd
 	unpack nfs-kernel-server nfs-common rpcbind # only the guest runs them
 }
 

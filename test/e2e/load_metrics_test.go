@@ -19,20 +19,32 @@ import (
 // counters returns the series of a metric by the value of their only label, or "" without one.
 func counters(t *testing.T, addr, name string) map[string]float64 {
 	t.Helper()
-	res, err := http.Get("http://" + addr + "/metrics")
-	ok(t, "requesting metrics", err)
-	defer func() { _ = res.Body.Close() }()
-	text, err := io.ReadAll(res.Body)
-	ok(t, "reading metrics", err)
+	return countersVia(t, http.DefaultClient, addr, name)
+}
+
+func countersVia(t *testing.T, client *http.Client, addr, name string) map[string]float64 {
+	t.Helper()
+	text := getPage(t, client, "http://"+addr+"/metrics")
 	series := map[string]float64{}
-	for _, m := range regexp.MustCompile(`(?m)^`+name+`(?:\{\w+="(\w+)"\})? (\S+)$`).FindAllStringSubmatch(string(text), -1) {
-		series[m[1]], err = strconv.ParseFloat(m[2], 64)
+	for _, m := range regexp.MustCompile(`(?m)^`+name+`(?:\{\w+="(\w+)"\})? (\S+)$`).FindAllStringSubmatch(text, -1) {
+		value, err := strconv.ParseFloat(m[2], 64)
 		ok(t, "parsing "+m[0], err)
+		series[m[1]] = value
 	}
 	if len(series) == 0 {
 		t.Fatalf("the metrics lack %s:\n%s", name, text)
 	}
 	return series
+}
+
+func getPage(t *testing.T, client *http.Client, url string) string {
+	t.Helper()
+	res, err := client.Get(url)
+	ok(t, "requesting "+url, err)
+	defer func() { _ = res.Body.Close() }()
+	text, err := io.ReadAll(res.Body)
+	ok(t, "reading "+url, err)
+	return string(text)
 }
 
 // TestMailRequests counts the FUSE requests of a Dovecot delivery on a single-node store.

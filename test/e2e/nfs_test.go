@@ -29,16 +29,16 @@ func startNFS(t *testing.T, version string) nfsShare {
 	s := &site{base: newBase(t)}
 	share := nfsShare{export: s.base + "/export", own: s.base + "/own", other: s.base + "/other"}
 	mkdir(t, share.export, vmailID, 0o755)
-	startNFSServer(t, s, share.export)
+	startNFSServer(t, s, "127.0.0.0/8", share.export)
 	if version == "3" {
 		for _, point := range []string{share.own, share.other} {
-			mountNFS(t, "127.0.0.1", share.export, point, "vers=3,mountproto=tcp")
+			mountNFS(t, s, "127.0.0.1", share.export, point, "vers=3,mountproto=tcp")
 		}
 	} else {
 		// Mounts with one address or one ID would be one client, whose delegations the server does not recall.
 		for i, point := range []string{share.own, share.other} {
 			ok(t, "naming the client", os.WriteFile("/sys/module/nfs/parameters/nfs4_unique_id", fmt.Append(nil, "host", i), 0))
-			mountNFS(t, fmt.Sprint("127.0.0.", i+1), "/", point, "vers="+version+",clientaddr=127.0.0.1")
+			mountNFS(t, s, fmt.Sprint("127.0.0.", i+1), "/", point, "vers="+version+",clientaddr=127.0.0.1")
 		}
 		if clients, err := os.ReadDir("/proc/fs/nfsd/clients"); len(clients) != 2 {
 			t.Fatalf("the NFS server has %d clients (%v), want 2", len(clients), err)
@@ -48,39 +48,48 @@ func startNFS(t *testing.T, version string) nfsShare {
 	return share
 }
 
-func startNFSServer(t *testing.T, s *site, export string) {
+func startNFSServer(t *testing.T, s *site, clients, export string) {
 	for _, dir := range []string{"/var/lib/nfs/sm", "/var/lib/nfs/sm.bak", "/run/rpcbind"} {
 		mkdir(t, dir, 0, 0o755)
 	}
 	write(t, "/var/lib/nfs/etab", "", 0o644)
 	write(t, "/var/lib/nfs/rmtab", "", 0o644)
-	mountUntilEnd(t, "nfsd", "/proc/fs/nfsd", "nfsd", "")
+	mountUntilEnd(t, s, "nfsd", "/proc/fs/nfsd", "nfsd", "rw")
 	start(t, s, "rpcbind", nil, "rpcbind", "-f")
-	waitPort(t, 111)
+	s.awaitServer(t, 111)
 	statd, mountd := freePort(t), freePort(t)
 	start(t, s, "statd", nil, "rpc.statd", "--foreground", "--no-notify", "--port", fmt.Sprint(statd))
-	must(t, 0, "exportfs", "-i", "-o", "rw,no_root_squash,no_subtree_check,fsid=0", "127.0.0.0/8:"+export)
-	t.Cleanup(func() { must(t, 0, "exportfs", "-ua") })
+	s.mustRun(t, "exportfs", "-i", "-o", "rw,sync,no_root_squash,no_subtree_check,fsid=0", clients+":"+export)
+	t.Cleanup(func() { s.mustRun(t, "exportfs", "-ua") })
 	start(t, s, "mountd", nil, "rpc.mountd", "--foreground", "--port", fmt.Sprint(mountd))
-	waitPort(t, statd)
-	waitPort(t, mountd)
+	s.awaitServer(t, statd)
+	s.awaitServer(t, mountd)
 	const grace = 10 * time.Second // the minimum; the server grants no lock until it ends
-	must(t, 0, "rpc.nfsd", "--grace-time", fmt.Sprint(grace.Seconds()), "4")
-	t.Cleanup(func() { must(t, 0, "rpc.nfsd", "0") })
+	s.mustRun(t, "rpc.nfsd", "--grace-time", fmt.Sprint(grace.Seconds()), "4")
+	t.Cleanup(func() { s.mustRun(t, "rpc.nfsd", "0") })
 	time.Sleep(grace)
 }
 
-func mountNFS(t *testing.T, server, path, point, options string) {
+func mountNFS(t *testing.T, s *site, server, path, point, options string) {
 	mkdir(t, point, 0, 0o755)
-	mountUntilEnd(t, server+":"+path, point, "nfs",
+	mountUntilEnd(t, s, server+":"+path, point, "nfs",
 		fmt.Sprintf("%s,addr=%s,proto=tcp,nosharecache,nordirplus,actimeo=%v", options, server, nfsCacheTime.Seconds()))
 }
 
-func mountUntilEnd(t *testing.T, source, point, fsType, options string) {
-	ok(t, "mounting "+fsType+" on "+point, syscall.Mount(source, point, fsType, 0, options))
+func mountUntilEnd(t *testing.T, s *site, source, point, fsType, options string) {
+	s.mustRun(t, "mount", "-t", fsType, "-o", options, source, point)
 	t.Cleanup(func() {
 		harness.Eventually(t, "unmounting "+point, func() bool { return syscall.Unmount(point, 0) == nil })
 	})
+}
+
+// mustRun runs a command as root in the site's network namespace.
+func (s *site) mustRun(t *testing.T, argv ...string) {
+	t.Helper()
+	if s.net != nil {
+		argv = s.net.Command(argv...).Args
+	}
+	must(t, 0, argv...)
 }
 
 // wantSeparateCaches checks that one client misses a change of the other, without which the tests prove nothing.
