@@ -247,9 +247,10 @@ soak: runner kubernetes-deps fuzz sim stalls
 	$(RUNNER) -timeout 0 -v -run '^(TestFaults|TestHistories)$$' ./test/cluster -- -faults $(FAULTS) -histories $(HISTORIES)
 	$(RUNNER) -timeout 0 -v -run '^(TestTwoHosts|TestTwoHostsThroughFaults)$$' ./test/e2e -- -messages $(LETTERS)
 
-# Generates docs/reference/commands.md from the command line's help, and health.md from the table of health codes.
+# Generates docs/reference/commands.md from the command line's help, health.md from the table of health codes,
+# and the charts in performance.md from its tables.
 docs:
-	go test -count=1 -run '^Test(Command|Health)Reference$$' ./cmd/pillarbox ./internal/core/healthcode -update
+	go test -count=1 -run '^Test(CommandReference|HealthReference|Charts)$$' ./cmd/pillarbox ./internal/core/healthcode ./test/docs -update
 
 # Runs the console blocks of the manual on test hosts, and rewrites the output that has changed.
 .PHONY: walkthroughs

@@ -1,4 +1,4 @@
-// Package docs checks the links in the Markdown files, and the manual pages that other files name.
+// Package docs checks the links and charts in the Markdown files, and the manual pages that other files name.
 package docs
 
 import (
