@@ -72,7 +72,9 @@ include deploy/package.mk
 install-deps:
 	@test/install.sh run
 
-test-deps: modules
+.PHONY: test-install
+test-deps: modules test-install
+test-install:
 	@test/install.sh test
 
 .PHONY: test-suites-deps
@@ -118,8 +120,15 @@ run-site: build $(if $(findstring last-release,$(WITH)),$(lastword $(RELEASED)))
 	@cd test/e2e && PILLARBOX_TEST_BINARY="$(CURDIR)/bin/pillarbox" exec ../../bin/test/site \
 		-test.v -test.run '^TestGrownSite$$' -site-for "$(FOR)" -site-with "$(WITH)"
 
-runner: test-deps
-	go build -o bin/test/runner ./test/runner
+# Go compiles while the packages and the remaining modules are downloaded.
+runner:
+	@test/install.sh compiler
+	@$(MAKE) --no-print-directory -j3 test-programs test-install modules
+
+# The flags are those of harness.Build, which therefore finds the program up to date.
+.PHONY: test-programs
+test-programs:
+	GOGC=400 GOMEMLIMIT=2GiB go build -ldflags=-w -o bin/test/ ./test/runner $(if $(PILLARBOX_TEST_BINARY),,./cmd/pillarbox)
 
 # The suites that run the real program. They go first because their tests are the longest.
 SUITES = cluster e2e outside crash s3 posix space monitoring image dashboard boot admin

@@ -2,6 +2,7 @@
 # Installs what Pillarbox and its tests need on Debian or Ubuntu.
 #
 #   test/install.sh run      for `pillarbox up`
+#   test/install.sh compiler for cgo
 #   test/install.sh test     for `make test`
 #   test/install.sh site     also for `make run-site`
 #   test/install.sh suites   also for `make test-suites`
@@ -113,9 +114,11 @@ add_user() { # NAME UID HOME
 
 run_deps() { apt_install fuse3; }
 
+compiler() { command -v gcc >/dev/null || apt_install gcc libc6-dev; }
+
 test_deps() {
 	run_deps
-	command -v gcc >/dev/null || apt_install gcc libc6-dev
+	compiler
 	command -v npm >/dev/null || apt_install npm
 	install_service dovecot-core dovecot.service dovecot.socket
 	apt_install dovecot-imapd dovecot-pop3d dovecot-lmtpd awscli procps util-linux mount
@@ -235,10 +238,11 @@ fi
 [ -r /etc/debian_version ] || die "needs Debian or Ubuntu"
 case ${1:-} in
 run) run_deps ;;
+compiler) compiler ;;
 test) test_deps ;;
 site) site_deps ;;
 suites) suite_deps ;;
 kernels) kernel_deps ;;
 full) suite_deps; apt_install man-db rpm; dovecot24; host_root; host_keepalived; containers ;;
-*) die "usage: test/install.sh run|test|site|suites|full|kernels" ;;
+*) die "usage: test/install.sh run|compiler|test|site|suites|full|kernels" ;;
 esac

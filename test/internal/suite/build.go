@@ -148,7 +148,8 @@ func output(ctx context.Context, dir, program string, args ...string) (string, e
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Stderr = dir, &stderr
-	cmd.Env = append(cmd.Environ(), raceEnv)
+	// A larger heap saves the compiler and the linker CPU time. The tests keep the defaults.
+	cmd.Env = append(cmd.Environ(), raceEnv, "GOGC=400", "GOMEMLIMIT=2GiB")
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("%s: %w\n%s%s", cmd, err, out, &stderr)
