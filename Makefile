@@ -137,7 +137,18 @@ PACKAGES = $(SUITE_PACKAGES) ./mon ./osd ./...
 UNIT_PACKAGES = $(filter-out $(SUITE_PACKAGES:./%=pillarbox/%),$(shell go list -find ./mon ./osd ./...))
 
 # The tests of the suites that `make test` runs. `make test-suites` runs the others.
-QUICK = /test/(sim TestSchedules|e2e Test(Tour|PostfixVirtual|DovecotLMTP|TwoHosts)|s3 TestSharing)$$
+QUICK = /test/(e2e Test(Tour|PostfixVirtual|DovecotLMTP|TwoHosts)|s3 TestSharing)$$
+
+# Tests that repeat the same steps many times. The race detector runs their short size.
+BULK_TESTS = DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded ListingsMatchModel \
+	ManyNames ManyS3Users RandomFaultsConverge RotWhileRunning S3CommandsFollowModel Salvage \
+	SplitUnderLoadAndKills TransferWritesTheDifference VerifyUnderLoad
+BULK = ^Test($(subst $() ,|,$(BULK_TESTS)))$$
+
+# The unit tests that `make test` leaves to `make test-suites`.
+SLOW_TESTS = $(BULK_TESTS)
+SLOW = Test($(subst $() ,|,$(SLOW_TESTS)))
+SLOW_PACKAGES = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^func $(SLOW)\b' .)))
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
 # (golang/go#78156), the client's about once in sixty runs: soak has them with it.
@@ -153,11 +164,12 @@ RACE = $$(go list ./... | grep -v -e /test/ $(patsubst .%,-e '%$$',$(BUBBLES) $(
 # The race detector needs a second build of most dependencies, so only CI sets WITH_RACE.
 test: runner
 	@$(RUNNER) -short $(if $(WITH_RACE),-race '$(RACE_SHORT)') -only '$(QUICK)|^($(subst $() ,|,$(UNIT_PACKAGES))) ' \
-		./test/sim ./test/e2e ./test/s3 $(UNIT_PACKAGES)
+		-except ' $(SLOW)$$' ./test/e2e ./test/s3 $(UNIT_PACKAGES)
 
 .PHONY: test-suites test-ci
 test-suites: runner test-suites-deps
-	$(RUNNER) -short -except '$(QUICK)' $(SUITE_PACKAGES)
+	$(RUNNER) -short -only '^pillarbox/($(subst $() ,|,$(SUITE_PACKAGES:./%=%))) | $(SLOW)$$' \
+		-except '$(QUICK)' $(SUITE_PACKAGES) $(SLOW_PACKAGES)
 
 test-ci: lint test-suites test-cost
 
@@ -185,12 +197,6 @@ kernel-deps: modules
 
 .cache/kernel/%: | kernel-deps
 	test/kernels/fetch.sh $* $@
-
-# Tests that repeat the same steps many times. The race detector runs their short size.
-BULK_TESTS = DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded ListingsMatchModel \
-	ManyNames ManyS3Users RandomFaultsConverge RotWhileRunning S3CommandsFollowModel Salvage \
-	SplitUnderLoadAndKills TransferWritesTheDifference VerifyUnderLoad
-BULK = ^Test($(subst $() ,|,$(BULK_TESTS)))$$
 
 test-full: runner lint apidiff kubernetes-deps
 	$(RUNNER) -resume -race "$(RACE)" -bulk '$(BULK)' $(PACKAGES)
