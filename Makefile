@@ -338,7 +338,7 @@ bench-idle: test-suites-deps
 bench-disks: test-suites-deps
 	$(if $(BINARY),PILLARBOX_TEST_BINARY=$(abspath $(BINARY))) go test -C test/disks -tags scale -count=1 -timeout 0 -v -run '^TestBench$$' $(DISKS)
 
-# Measures the disk space per byte of mail, and the speed beside the first release; see docs/reference/performance.md.
+# Measures the disk space per byte of mail for docs/reference/performance.md, and the speed beside the first release.
 bench-space: test-suites-deps $(RELEASED)
 	go test -C test/space -tags space -count=1 -timeout 60m -run '^TestBench' $(SPACE)
 
