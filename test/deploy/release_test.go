@@ -8,7 +8,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-// packageReleases builds /root/0.4.0.deb with that release's program and units, and /root/0.5.0.deb with today's.
+// packageReleases builds /root/0.4.0.deb with that release's program and units, and /root/0.6.0.deb with today's.
 func (h *host) packageReleases() {
 	archive := exec.Command("git", "-C", "../..", "archive", "-o", h.path("/root/units.tar"), harness.OlderFormatRelease+":deploy/systemd")
 	if out, err := archive.CombinedOutput(); err != nil {
@@ -17,7 +17,7 @@ func (h *host) packageReleases() {
 	h.upload(harness.ReleasedBinary(h.t, harness.OlderFormatRelease), "/root/pillarbox")
 	h.repack("0.4.0", "install ../pillarbox usr/bin; rm usr/lib/systemd/system/*; tar -C usr/lib/systemd/system -xf ../units.tar")
 	h.upload(harness.Binary(h.t), "/root/pillarbox")
-	h.repack("0.5.0", "install ../pillarbox usr/bin")
+	h.repack("0.6.0", "install ../pillarbox usr/bin")
 }
 
 // newReleasedSite sets up two servers, a witness and backups with release 0.4. Each host has the new package in /root.
@@ -27,7 +27,7 @@ func newReleasedSite(t *testing.T) *site {
 	s.control.packageReleases()
 	for _, h := range s.hosts {
 		h.upload(s.control.path("/root/0.4.0.deb"), "/root/old.deb")
-		h.upload(s.control.path("/root/0.5.0.deb"), "/root/pillarbox_0.5.0.deb")
+		h.upload(s.control.path("/root/0.6.0.deb"), "/root/pillarbox_0.6.0.deb")
 		h.run("dpkg -i /root/old.deb")
 	}
 	s1.run("mkdir -p /backup/mail; pillarbox key create" + withKeys)
