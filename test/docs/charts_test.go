@@ -44,8 +44,8 @@ var charts = []chart{
 	{"Disk space for real mail", "Bytes per byte of mail", []bar{
 		{"ext4, one copy", cell{"ext4", "Real mail"}},
 		{"Pillarbox, one copy", cell{"One copy", "Real mail"}},
-		{"Three servers", cell{"Three servers", "Real mail"}},
-		{"Cold, 4+2", cell{"Cold, 4+2 on six OSDs", "Real mail"}},
+		{"Pillarbox, three copies", cell{"Three servers", "Real mail"}},
+		{"Pillarbox, cold 4+2", cell{"Cold, 4+2 on six OSDs", "Real mail"}},
 	}},
 }
 
@@ -73,7 +73,11 @@ func tableCells(page []byte) map[cell]string {
 	return cells
 }
 
-// draw returns a chart in Mermaid's language.
+// chartStyle has a colour that shows on light and dark pages.
+const chartStyle = `%%{init: {"xyChart": {"height": 320}, "themeVariables": {"xyChart": {"plotColorPalette": "#3b82c4"}}}}%%`
+
+// draw returns a chart in Mermaid's language. Its bars are vertical, because a narrow page cuts off
+// the labels of horizontal ones.
 func (c chart) draw(t *testing.T, cells map[cell]string) string {
 	var labels, figures []string
 	var top float64
@@ -85,8 +89,8 @@ func (c chart) draw(t *testing.T, cells map[cell]string) string {
 		}
 		labels, figures, top = append(labels, strconv.Quote(b.label)), append(figures, figure), max(top, value)
 	}
-	return fmt.Sprintf("```mermaid\nxychart-beta horizontal\n    title %q\n    x-axis [%s]\n    y-axis %q 0 --> %g\n    bar [%s]\n```\n\n",
-		c.title, strings.Join(labels, ", "), c.unit, math.Ceil(top), strings.Join(figures, ", "))
+	return fmt.Sprintf("```mermaid\n%s\nxychart-beta\n    title %q\n    x-axis [%s]\n    y-axis %q 0 --> %g\n    bar [%s]\n```\n\n",
+		chartStyle, c.title, strings.Join(labels, ", "), c.unit, math.Ceil(top), strings.Join(figures, ", "))
 }
 
 func TestCharts(t *testing.T) {
@@ -95,7 +99,7 @@ func TestCharts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := regexp.MustCompile("(```mermaid\nxychart[^`]*```\n\n)+").FindIndex(page)
+	at := regexp.MustCompile("(```mermaid\n[^`]*xychart[^`]*```\n\n)+").FindIndex(page)
 	if at == nil {
 		t.Fatalf("%s has no chart", performancePage)
 	}
