@@ -148,7 +148,7 @@ func output(ctx context.Context, dir, program string, args ...string) (string, e
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Stderr = dir, &stderr
-	// A larger heap saves the compiler and the linker CPU time. The tests keep the defaults.
+	// A larger heap saves the compiler CPU time. The tests keep the defaults.
 	cmd.Env = append(cmd.Environ(), raceEnv, "GOGC=400", "GOMEMLIMIT=2GiB")
 	out, err := cmd.Output()
 	if err != nil {
