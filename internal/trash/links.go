@@ -2,7 +2,6 @@ package trash
 
 import (
 	"slices"
-	"time"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
@@ -36,44 +35,10 @@ func (l *links) identity(name string) string {
 	return name
 }
 
-// around returns the other entries of a message file.
-func (l *links) around(f *file) (newer, older []*file) {
-	all := l.entries[f.Ino]
-	i := slices.Index(all, f)
-	return all[:max(i, 0)], all[i+1:]
-}
-
-// markMoves finds the entries that may come from a move just before their folder's removal, and makes them
-// count as expunged. Once a file has an entry, the leader adds one for each move, however fast.
-// Received has the last change of the directories with a file's live links.
-func (t *tree) markMoves(received map[objstore.Ino]int64) {
-	for _, f := range t.files {
-		newer, older := t.links.around(f)
-		if !f.wentWithDir || len(older) == 0 || !f.folder().mayHaveChanged(f.Deleted) {
-			continue
-		}
-		if len(f.folder().control) == 0 && older[0].wentWithTree() { // nothing points to a mail server
-			continue
-		}
-		f.wentWithDir = time.Duration(f.Deleted-received[f.Ino]) > removalPause
-		for _, target := range newer {
-			if target.folder().mayHaveChanged(f.Deleted) {
-				f.wentWithDir = false
-				// If it was a copy after all, the one that returns must not be in Trash.
-				target.wentWithDir = target.wentWithDir && !isTrashFolder(t.top.path, target.folder().path)
-			}
-		}
-	}
-}
-
-// mayHaveChanged reports whether a mail server can have changed a folder at some time, judging by its indexes.
-func (d *directory) mayHaveChanged(at int64) bool {
-	return len(d.control) == 0 || slices.ContainsFunc(d.control, func(f *file) bool { return time.Duration(at-f.Attr.Mtime) <= removalPause })
-}
-
 // belongsToDeletedFolder reports whether an expunged message stayed in another folder until that was deleted.
 func (t *tree) belongsToDeletedFolder(f *file) bool {
-	newer, _ := t.links.around(f)
+	all := t.links.entries[f.Ino]
+	newer := all[:max(slices.Index(all, f), 0)]
 	return !f.wentWithDir && slices.ContainsFunc(newer, func(link *file) bool { return link.wentWithDir && !t.wasEmptied(link) })
 }
 

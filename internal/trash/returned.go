@@ -28,7 +28,6 @@ type messageID struct {
 // liveCopy is a message that the account has, or that the plan adds.
 type liveCopy struct {
 	folder  string
-	dir     string // only if the account has it
 	ino     objstore.Ino
 	changed int64
 	entry   *file // that the plan restores it from, or nil
@@ -57,7 +56,6 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 	if err != nil {
 		return nil, err
 	}
-	p.tree.markMoves(p.tree.lastReceived(live))
 	p.twins = findTwins(p.tree)
 	var kept, emptied []*file // a message that can return to another folder does not also return to Trash
 	for _, f := range files {
@@ -101,24 +99,6 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 		}
 	}
 	return returned, nil
-}
-
-// lastReceived returns the argument of markMoves. Links in the IMAP folder Trash do not count.
-func (t *tree) lastReceived(live map[messageID][]*liveCopy) map[objstore.Ino]int64 {
-	received := map[objstore.Ino]int64{}
-	for _, copies := range live {
-		for _, c := range copies {
-			if len(t.links.entries[c.ino]) < 2 || isTrashFolder(t.top.path, c.folder) {
-				continue
-			}
-			dir, err := attrOf(c.dir)
-			if err != nil { // nothing rules a move out
-				dir.Mtime = math.MaxInt64
-			}
-			received[c.ino] = max(received[c.ino], dir.Mtime)
-		}
-	}
-	return received
 }
 
 // vacatedFolders finds the deleted folders whose messages are all elsewhere, as after a restore and a rename.
@@ -206,7 +186,7 @@ func (p *plan) liveCopies(ctx context.Context, files []*file) (map[messageID][]*
 			id.name, err = p.liveSdboxGUID(path, st.Size)
 		}
 		if seen[place] = err == nil; id.name != "" {
-			live[id] = append(live[id], &liveCopy{folder: place.folder, dir: filepath.Dir(path), ino: objstore.Ino(st.Ino), changed: st.Ctim.Nano()})
+			live[id] = append(live[id], &liveCopy{folder: place.folder, ino: objstore.Ino(st.Ino), changed: st.Ctim.Nano()})
 		}
 		return err
 	})

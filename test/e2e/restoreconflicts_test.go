@@ -330,7 +330,7 @@ func TestMoveBeforeRemovalReturnsOnce(t *testing.T) {
 	users := map[scenario]layoutUser{}
 	for _, format := range []string{"maildir", "sdbox"} {
 		d := startDovecot(t, &site{base: newBase(t), mail: s.mail, dovecotSettings: "mail_location = " + format + ":~/mail"})
-		for _, sc := range []scenario{{format, "Done", "folder", "Done"}, {format, "Done", "account", "Done"}, {format, "Trash", "account", "Work"}} {
+		for _, sc := range []scenario{{format, "Done", "folder", "Done"}, {format, "Done", "account", "Done"}, {format, "Trash", "account", "Trash"}} {
 			name := fmt.Sprint("u", len(users))
 			u := layoutUser{d, name + "@layouts.test", s.account(t, "layouts.test", name, vmailID)}
 			c := u.login(t, u.name, nil)
