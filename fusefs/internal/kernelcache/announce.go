@@ -42,7 +42,7 @@ func (s *Sizes) announce(k *Size, ino objstore.Ino, size uint64) {
 	if k.most == unknownSize || k.most < size {
 		k.most = size
 	}
-	k.tracked, k.least = true, size
+	k.tracked, k.least, k.write = true, size, lastWrite{}
 }
 
 // update announces the size that read returns. It reads in its turn, so that a size from
@@ -68,7 +68,7 @@ func (s *Sizes) update(k *Size, ino objstore.Ino, thread uint32, read func() (ui
 // Publish prepares the kernel for a reply that carries a. It may replace a with newer attributes.
 func (s *Sizes) Publish(ctx context.Context, thread uint32, a *objstore.Attr) {
 	k := s.Of(a.Ino)
-	if k == nil || k.Matches(a.Size) {
+	if k == nil || k.matchesFor(thread, a.Size) {
 		return
 	}
 	tooLarge := s.update(k, a.Ino, thread, func() (uint64, error) {
@@ -89,7 +89,7 @@ func (s *Sizes) Publish(ctx context.Context, thread uint32, a *objstore.Attr) {
 func (s *Sizes) CatchUp(k *Size, h Handle, thread uint32) {
 	read := func() (uint64, error) { return h.Size(s.ctx) }
 	size, err := read()
-	if err != nil || k.Matches(size) {
+	if err != nil || k.matchesFor(thread, size) {
 		return // the next read or write reports an error
 	}
 	if s.update(k, h.Ino(), thread, read) {
@@ -160,7 +160,7 @@ func (s *Sizes) ForceReply(thread uint32, ino objstore.Ino, truncates bool, op f
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.tracked, k.valid, k.least, k.most, k.forced = true, a.Size, a.Size, a.Size, f
-	k.guessed = false
+	k.guessed, k.write = false, lastWrite{}
 	return a, nil
 }
 

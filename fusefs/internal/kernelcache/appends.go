@@ -18,6 +18,23 @@ type furthestRead struct {
 	thread uint32
 }
 
+// lastWrite is a WRITE that raises the kernel's size when its system call returns. Anything that
+// may lower the size resets it.
+type lastWrite struct {
+	end    uint64
+	thread uint32
+}
+
+// matchesFor is Matches in a request that proves that the thread's last write has returned.
+func (k *Size) matchesFor(thread uint32, size uint64) bool {
+	k.mu.Lock()
+	if thread != 0 && k.write.thread == thread { // 0: another PID namespace
+		k.least = max(k.least, k.write.end)
+	}
+	k.mu.Unlock()
+	return k.Matches(size)
+}
+
 // NoteRead must precede the read.
 func (k *Size) NoteRead(in *fuse.ReadIn) {
 	k.mu.Lock()
@@ -73,6 +90,9 @@ func (s *Sizes) Wrote(k *Size, h Handle, in *fuse.WriteIn, at uint64) {
 	k.most = max(k.most, end)
 	if cached && at <= k.valid {
 		k.valid = max(k.valid, end)
+	}
+	if cached && k.forced == nil && end > k.write.end {
+		k.write = lastWrite{end, in.Pid}
 	}
 	k.mu.Unlock()
 	if at == in.Offset {

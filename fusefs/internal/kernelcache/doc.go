@@ -32,7 +32,7 @@
 // size in a response to the caller, but does not store it if an invalidation, a write or another
 // response overlaps the request. [Sizes] therefore keeps bounds of that copy for each open file:
 //
-//   - Publish announces a larger size before a response carries it.
+//   - Publish announces a larger size before a response carries it, unless the caller's own write has set it.
 //   - No notification lowers a size, so the [Helper] sends a SETATTR.
 //   - The kernel always stores the size from SETATTR and LINK. ForceReply orders those responses
 //     with the announcements.

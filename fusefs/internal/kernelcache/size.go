@@ -34,6 +34,7 @@ type Size struct {
 	appends bool       // the file has been opened or written with O_APPEND
 	forced  *forcedReply
 	read    furthestRead
+	write   lastWrite
 }
 
 // forcedReply is a reply whose size the kernel stores unconditionally. It would undo the
@@ -86,7 +87,7 @@ func (k *Size) exceeds(size uint64) bool {
 func (k *Size) EndsAt(off uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.valid, k.least = min(k.valid, off), min(k.least, off)
+	k.valid, k.least, k.write = min(k.valid, off), min(k.least, off), lastWrite{}
 }
 
 // noteFlags records the flags of a descriptor.
