@@ -73,9 +73,9 @@ func (r *raw) status(op op, in *fuse.InHeader, err error) fuse.Status {
 		return fuse.OK
 	}
 	errno := syscall.EIO
-	var k objstore.Kind
+	k, _ := errors.AsType[objstore.Kind](err)
 	switch {
-	case errors.As(err, &k) && int(k) < len(errnos) && errnos[k] != 0:
+	case int(k) < len(errnos) && errnos[k] != 0:
 		errno = errnos[k]
 	case errors.Is(err, cachefs.ErrNoData):
 		errno = syscall.ENXIO

@@ -28,6 +28,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/core/nameerr"
 	"pillarbox/internal/core/retained"
 	"pillarbox/internal/core/simsync"
 	"pillarbox/objstore"
@@ -221,14 +222,14 @@ func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 	}
 	if ok {
 		if absent {
-			return e, fmt.Errorf("%q in directory %v: %w", name, dir, objstore.NotFound)
+			return e, nameerr.Wrap("%q in directory %v", name, dir, objstore.NotFound)
 		}
 		return e, nil
 	}
 	if absent, err := c.lacks(ctx, dir, name); err != nil {
 		return objstore.DirEntry{}, err
 	} else if absent {
-		return objstore.DirEntry{}, fmt.Errorf("%q in directory %v: %w", name, dir, objstore.NotFound)
+		return objstore.DirEntry{}, nameerr.Wrap("%q in directory %v", name, dir, objstore.NotFound)
 	}
 	return c.lookupThere(ctx, dir, name)
 }
@@ -333,7 +334,7 @@ func (c *Client) Readlink(ctx context.Context, ino objstore.Ino) (string, error)
 // GetXattr implements objstore.Store.
 func (c *Client) GetXattr(ctx context.Context, ino objstore.Ino, name string) ([]byte, error) {
 	if a, ok := c.cache.Attr(ino); ok && !a.HasXattr {
-		return nil, fmt.Errorf("attribute %q of inode %v: %w", name, ino, objstore.NoAttr)
+		return nil, nameerr.Wrap("attribute %q of inode %v", name, ino, objstore.NoAttr)
 	}
 	if key := c.cache.WrappedKey(ino, name); key != nil {
 		return key, nil

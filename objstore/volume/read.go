@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"pillarbox/internal/core/nameerr"
 	"pillarbox/objstore"
 )
 
@@ -40,7 +41,7 @@ func Next(v View, vol objstore.VolumeID) (uint64, error) {
 func Lookup(v View, dir objstore.Ino, name string) (objstore.DirEntry, error) {
 	e, err := lookup(v, dir, name)
 	if err != nil {
-		return objstore.DirEntry{}, fmt.Errorf("look up %q in %v: %w", name, dir, err)
+		return objstore.DirEntry{}, nameerr.Wrap("look up %q in %v", name, dir, err)
 	}
 	return e, nil
 }
@@ -154,7 +155,7 @@ func Readlink(v View, ino objstore.Ino) (string, error) {
 func GetXattr(v View, ino objstore.Ino, name string) ([]byte, error) {
 	val, err := getXattr(v, ino, name)
 	if err != nil {
-		return nil, fmt.Errorf("get attribute %q of %v: %w", name, ino, err)
+		return nil, nameerr.Wrap("get attribute %q of %v", name, ino, err)
 	}
 	return slices.Clone(val), nil
 }

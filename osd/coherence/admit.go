@@ -47,7 +47,10 @@ func (g *Group) confirm(ctx context.Context) error {
 // Admit is Track, and then recalls another session's delegation of the volume and
 // waits until it has ended. A suspended session loses the volume.
 func (g *Group) Admit(ctx context.Context, vol objstore.VolumeID) error {
-	lease, _ := objstore.LeaseOf(ctx)
+	lease, leased := objstore.LeaseOf(ctx)
+	if !leased && !g.hasSessions() {
+		return nil
+	}
 	defer g.endNeed(g.beginNeed(lease.Session, vol))
 	if err := g.Track(ctx, vol); err != nil {
 		return err
@@ -66,6 +69,13 @@ func (g *Group) Track(ctx context.Context, vol objstore.VolumeID) error {
 		return err
 	}
 	return g.register(ctx, vol)
+}
+
+// hasSessions reports whether a request can concern a session. On a single node, none can.
+func (g *Group) hasSessions() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.clients) > 0 || len(g.suspended) > 0 || len(g.delegations) > 0
 }
 
 // register adds the session in ctx, if any, to the group, and tracks the volumes for it.

@@ -1,9 +1,7 @@
 package engine
 
 import (
-	"maps"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -14,22 +12,28 @@ type Readers struct {
 	// a processor of the Go scheduler, and Raft's goroutines would queue behind all the readers.
 	seeks chan struct{}
 
-	mu      sync.Mutex // a leaf
-	ended   sync.Cond
-	running map[*reader]bool
+	mu    sync.Mutex // a leaf
+	ended sync.Cond
+	pins  uint64 // counts the calls of Pin
+	// Every request pins a state, so readers are reused.
+	all, free []*reader
 }
 
-// reader is one call of Pin. The methods of a nil reader do nothing.
+// reader serves one call of Pin at a time. The methods of a nil reader do nothing.
 type reader struct {
-	seeks          chan struct{}
-	waited         atomic.Int64 // 1 + the ticks in the current disk access; 0 between accesses
+	seeks   chan struct{}
+	release func()
+	pin     uint64       // the number of the call, or 0 while the reader is free; needs Readers.mu
+	waited  atomic.Int64 // 1 + the ticks in the current disk access; 0 between accesses
+
 	state          State
 	active, frozen Layer
+	originals      [2]*Layer // of active and frozen
 }
 
 // NewReaders returns a tracker without reads.
 func NewReaders() *Readers {
-	rs := &Readers{seeks: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)-1)), running: map[*reader]bool{}}
+	rs := &Readers{seeks: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)-1))}
 	rs.ended.L = &rs.mu
 	return rs
 }
@@ -37,31 +41,47 @@ func NewReaders() *Readers {
 // Pin returns a read-only copy of a state, in constant time. Pin needs the group's lock, shared or
 // not. The copy needs none, and is valid until release. A flush may free the bodies of later deletions.
 func (rs *Readers) Pin(s *State) (pinned *State, release func()) {
-	r := &reader{seeks: rs.seeks}
+	r := rs.take()
 	r.state = State{span: s.span, active: &r.active, frozen: &r.frozen, base: s.base, reader: r}
-	active, frozen, eng, ts := s.active, s.frozen, s.base.eng, s.base.db.Version()
-	active.share(&r.active)
-	frozen.share(&r.frozen)
-	eng.holdTS(ts, +1)
+	r.originals = [2]*Layer{s.active, s.frozen}
+	s.active.share(&r.active)
+	s.frozen.share(&r.frozen)
+	s.base.eng.holdTS(s.base.db.Version(), +1)
+	return &r.state, r.release
+}
+
+func (rs *Readers) take() *reader {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	rs.running[r] = true
-	return &r.state, func() {
-		active.unshare()
-		frozen.unshare()
-		eng.holdTS(ts, -1)
-		rs.mu.Lock()
-		defer rs.mu.Unlock()
-		delete(rs.running, r)
-		rs.ended.Broadcast()
+	if len(rs.free) == 0 {
+		r := &reader{seeks: rs.seeks}
+		r.release = func() { rs.release(r) }
+		rs.all, rs.free = append(rs.all, r), append(rs.free, r)
 	}
+	r := rs.free[len(rs.free)-1]
+	rs.pins++
+	r.pin, rs.free = rs.pins, rs.free[:len(rs.free)-1]
+	return r
+}
+
+func (rs *Readers) release(r *reader) {
+	for _, l := range r.originals {
+		l.unshare()
+	}
+	r.state.base.eng.holdTS(r.state.base.db.Version(), -1)
+	r.state, r.active, r.frozen, r.originals = State{}, Layer{}, Layer{}, [2]*Layer{}
+	r.waited.Store(0)
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	r.pin, rs.free = 0, append(rs.free, r)
+	rs.ended.Broadcast()
 }
 
 // Tick returns for how many calls the oldest disk access has been running.
 func (rs *Readers) Tick() (longest int64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	for r := range rs.running {
+	for _, r := range rs.all {
 		if n := r.waited.Load(); n > 0 && r.waited.CompareAndSwap(n, n+1) {
 			longest = max(longest, n)
 		}
@@ -73,8 +93,9 @@ func (rs *Readers) Tick() (longest int64) {
 func (rs *Readers) Wait() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	for _, r := range slices.Collect(maps.Keys(rs.running)) {
-		for rs.running[r] {
+	last := rs.pins
+	for _, r := range rs.all {
+		for r.pin != 0 && r.pin <= last {
 			rs.ended.Wait()
 		}
 	}

@@ -77,10 +77,10 @@ func (eng *Engine) holdTS(ts uint64, n int) {
 	if eng.holds[ts] += n; eng.holds[ts] == 0 {
 		delete(eng.holds, ts)
 	}
-	discard := eng.discardTS
-	if n == 0 {
-		discard = ts
+	if n != 0 {
+		return
 	}
+	discard := ts
 	for held := range eng.holds {
 		discard = min(discard, held)
 	}
