@@ -70,14 +70,14 @@ func (e *entry) item() (*item, error) {
 		}
 		n, err := io.CopyBuffer(onlyWriter{w}, onlyReader{f}, buf)
 		if err == nil && n != e.st.Size {
-			err = fmt.Errorf("%s %w: it had %s, now %d", e.src, errChanged, plural.Count(e.st.Size, "byte", "bytes"), n)
+			err = fmt.Errorf("%s (%s, now %d) %w", e.src, plural.Count(e.st.Size, "byte", "bytes"), n, errChanged)
 		}
 		return err
 	}
 	return it, nil
 }
 
-var errChanged = errors.New("changed while it was read")
+var errChanged = errors.New("changed while it was read; repeat the command when the source is idle")
 
 // They keep io.CopyBuffer from going around the buffer.
 type onlyWriter struct{ io.Writer }
