@@ -58,6 +58,12 @@ func migrateToPackage(h *host) {
 		h.t.Errorf("the reload restarted a service:\n%s\nwas:\n%s", after, before)
 	}
 
+	h.run("sync /mail/example.org/alice/message; systemctl kill --kill-whom=main --signal=KILL pillarbox-mount")
+	harness.Eventually(h.t, "systemd replaces the killed supervisor", func() bool {
+		return h.run("systemctl show --value -p NRestarts -p SubState pillarbox-mount") == "1\nrunning"
+	})
+	h.expect("systemctl start dovecot; cat /mail/example.org/alice/message", "hello")
+
 	h.run("dpkg --purge pillarbox")
 	h.expect("findmnt /mail || systemctl show --value -p ActiveState dovecot", "inactive")
 	h.run("/root/old/usr/bin/pillarbox fsck --data /var/lib/pillarbox")
