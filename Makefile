@@ -146,7 +146,8 @@ BULK_TESTS = DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded Listi
 BULK = ^Test($(subst $() ,|,$(BULK_TESTS)))$$
 
 # The unit tests that `make test` leaves to `make test-suites`.
-SLOW_TESTS = $(BULK_TESTS)
+SLOW_TESTS = $(BULK_TESTS) CheckFindsFlips CheckFindsGarbage CrashIsNeverTakenForRollback LentTorture \
+	MonitorsChangeAddresses PowerCutsDuringErasure QuotaAlarmInQuorum SeparateModule TakenOverInTheMidst
 SLOW = Test($(subst $() ,|,$(SLOW_TESTS)))
 SLOW_PACKAGES = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^func $(SLOW)\b' .)))
 
@@ -162,8 +163,9 @@ RACE_SHORT = /(fusefs|conn|inotify|kernelcache|fence|diskcache|chunkstore|seal|g
 RACE = $$(go list ./... | grep -v -e /test/ $(patsubst .%,-e '%$$',$(BUBBLES) $(SEQUENTIAL)) | sed 's/$$/$$/' | paste -sd '|')
 
 # The race detector needs a second build of most dependencies, so only CI sets WITH_RACE.
+# Unit tests are brief, and would leave the CPUs half idle at the default pace.
 test: runner
-	@$(RUNNER) -short $(if $(WITH_RACE),-race '$(RACE_SHORT)') -only '$(QUICK)|^($(subst $() ,|,$(UNIT_PACKAGES))) ' \
+	@$(RUNNER) -short -pace 100ms $(if $(WITH_RACE),-race '$(RACE_SHORT)') -only '$(QUICK)|^($(subst $() ,|,$(UNIT_PACKAGES))) ' \
 		-except ' $(SLOW)$$' ./test/e2e ./test/s3 $(UNIT_PACKAGES)
 
 .PHONY: test-suites test-ci

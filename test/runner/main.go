@@ -36,6 +36,7 @@ func main() {
 	flag.IntVar(&o.Count, "count", 1, "run each test this many times")
 	flag.IntVar(&o.Jobs, "j", 4*runtime.NumCPU(), "most tests to run at once")
 	flag.DurationVar(&o.Timeout, "timeout", 15*time.Minute, "time limit for each test; 0 for none")
+	flag.DurationVar(&o.Pace, "pace", 500*time.Millisecond, "start one more test after each such `interval` with idle CPU time")
 	verbose := flag.Bool("v", false, "also print the output of tests that pass")
 	flag.Parse()
 	o.Packages = flag.Args()

@@ -28,6 +28,7 @@ type Options struct {
 	Resume       bool
 	Count, Jobs  int
 	Timeout      time.Duration
+	Pace         time.Duration
 }
 
 // Status is the outcome of a test.
@@ -48,6 +49,9 @@ type Result struct {
 	Output    string
 	Wall, CPU time.Duration
 }
+
+// minPace is a few of the ticks in which the kernel counts idle time.
+const minPace = 50 * time.Millisecond
 
 // raceEnv turns off the second that the race detector sleeps at every exit.
 const raceEnv = "GORACE=atexit_sleep_ms=0"
@@ -85,7 +89,7 @@ func Run(ctx context.Context, o Options, report func(Result)) (err error) {
 		}
 		return passed.has(t.String())
 	})
-	tick := time.NewTicker(500 * time.Millisecond)
+	tick := time.NewTicker(max(o.Pace, minPace))
 	defer tick.Stop()
 	var cpu idleMeter
 	results, running, spare := make(chan Result), 0, false
