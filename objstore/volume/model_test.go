@@ -18,6 +18,8 @@ type model struct {
 }
 
 type mnode struct {
+	newLinks int64 // all links are recent in this test
+
 	a      objstore.Attr
 	names  map[string]*mname
 	xattrs map[string]string
@@ -34,6 +36,17 @@ func newModel(root objstore.Attr) *model {
 }
 
 func (m *model) tick(t *int64) { *t = max(m.now, *t+1) }
+
+func (m *model) changed(n *mnode) {
+	m.tick(&n.a.Ctime)
+	if n.a.IsDir() || n.a.Nlink < 2 {
+		n.newLinks = 0
+		return
+	}
+	for n.a.Ctime%8 != n.newLinks {
+		n.a.Ctime++
+	}
+}
 
 func (m *model) touchDir(n *mnode) { m.tick(&n.a.Mtime); m.tick(&n.a.Ctime) }
 
@@ -119,7 +132,8 @@ func (m *model) link(c objstore.Link) error {
 		m.unlink(p, c.Name)
 	}
 	n.a.Nlink++
-	m.tick(&n.a.Ctime)
+	n.newLinks = min(n.newLinks+1, 7)
+	m.changed(n)
 	m.put(p, c.Name, c.Ino, old)
 	m.touchDir(p)
 	return nil
@@ -132,8 +146,9 @@ func (m *model) unlink(p *mnode, name string) {
 		p.a.Nlink--
 	} else {
 		n.a.Nlink--
+		n.newLinks = max(n.newLinks-1, 0)
 	}
-	m.tick(&n.a.Ctime)
+	m.changed(n)
 	delete(p.names, name)
 }
 
@@ -207,7 +222,7 @@ func (m *model) rename(c objstore.Rename) error {
 			to.a.Nlink++
 			x.a.Parent = to.a.Ino
 		}
-		m.tick(&x.a.Ctime)
+		m.changed(x)
 	}
 	place := f // a name keeps its place in listings, whatever it leads to
 	if f == nil && p == q {
@@ -263,7 +278,7 @@ func (m *model) setAttr(c objstore.SetAttr) error {
 	if c.Set&objstore.SetMtime != 0 {
 		n.a.Mtime = c.Mtime
 	}
-	m.tick(&n.a.Ctime)
+	m.changed(n)
 	return nil
 }
 
@@ -288,7 +303,7 @@ func (m *model) xattr(ino objstore.Ino, name string, value *string, create, repl
 		n.xattrs[name] = *value
 	}
 	n.a.HasXattr = len(n.xattrs) > 0
-	m.tick(&n.a.Ctime)
+	m.changed(n)
 	return nil
 }
 

@@ -111,9 +111,8 @@ func (t *tx) link(c objstore.Link) (res objstore.Result, err error) {
 	if _, err = t.holdName(parent, c.Name, in.Ino); err != nil {
 		return res, err
 	}
-	in.Nlink++
 	in.searchIndex = false // S3 links its objects, which count towards quotas under any name
-	t.changed(in)
+	in.change(t.now, +1)
 	if c.Over == 0 {
 		t.addEntry(parent.Ino, c.Name, in.Ino, in.Mode&objstore.ModeType)
 	} else {
@@ -214,10 +213,8 @@ func (t *tx) unname(e dirent, sealed objstore.Ino) (res objstore.Result, err err
 			return res, objstore.NotEmpty
 		}
 		in.Nlink = 0
-	} else if in.Nlink > 0 {
-		in.Nlink--
 	}
-	t.changed(in)
+	in.change(t.now, -1)
 	if in.Nlink == 0 {
 		t.put(t.inoKey(kOrphan, in.Ino), marker[:])
 		res.Orphan = in.Ino

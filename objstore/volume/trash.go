@@ -53,11 +53,11 @@ func (t *tx) trashName(dir *inode, name string, e dirent) error {
 		return err
 	}
 	// Two names of an inode may go at the same reading of the clock.
-	id := objstore.TrashID{Deleted: t.deletionTime(in), Ino: e.ino}
+	id := objstore.TrashID{Deleted: t.policy.Now, Ino: e.ino}
 	for ; in != nil && in.trashRefs > 0; id.Deleted++ {
-		if taken, err := t.hasTrashEntry(id); err != nil {
+		if val, err := t.v.Get(appendTrashKey(t.scratch[:0], t.id, id)); err != nil {
 			return err
-		} else if !taken {
+		} else if val == nil {
 			break
 		}
 	}
@@ -69,11 +69,6 @@ func (t *tx) trashName(dir *inode, name string, e dirent) error {
 		in.dirty = true
 	}
 	return nil
-}
-
-func (t *tx) hasTrashEntry(id objstore.TrashID) (bool, error) {
-	val, err := t.v.Get(appendTrashKey(t.scratch[:0], t.id, id))
-	return val != nil, err
 }
 
 func (t *tx) trashEnabled(forDir bool) (bool, error) {

@@ -233,10 +233,7 @@ func (t *tx) touch(in *inode) {
 }
 
 // changed notes that an inode changed.
-func (t *tx) changed(in *inode) {
-	in.Ctime = later(in.Ctime, t.now)
-	in.dirty = true
-}
+func (t *tx) changed(in *inode) { in.change(t.now, 0) }
 
 func (t *tx) putInode(in *inode) {
 	b := in.appendTo(t.grab(in.maxLen()))

@@ -24,7 +24,6 @@ type store struct {
 	nested bool
 
 	searchIndexes bool
-	leaderAhead   int64 // how far the leader's clock is ahead of now
 }
 
 const startTime = 1_000_000
@@ -40,7 +39,7 @@ func newStore(t testing.TB, vols ...objstore.VolumeID) *store {
 func (s *store) apply(c objstore.Change) (objstore.Result, error) {
 	s.t.Helper()
 	foreseen := s.foresee(c)
-	d, res, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Rules: s.trash, Now: s.now + s.leaderAhead, Holds: s.holds, Nested: s.nested, SearchIndexes: s.searchIndexes})
+	d, res, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Rules: s.trash, Now: s.now, Holds: s.holds, Nested: s.nested, SearchIndexes: s.searchIndexes})
 	defer func() { foreseen.compare(s.t, &s.v, c, res, err) }()
 	if err != nil {
 		if d != nil || !reflect.DeepEqual(res, objstore.Result{}) {
@@ -337,7 +336,7 @@ func BenchmarkDeliver(b *testing.B) {
 	root := objstore.VolumeRoot(1)
 	tmp, fresh, cur := s.dir(root, "tmp"), s.dir(root, "new"), s.dir(root, "cur")
 	step := func(c objstore.Change) {
-		d, _, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Rules: s.trash, Now: s.now + s.leaderAhead, Holds: s.holds})
+		d, _, err := ApplyWithTrash(&s.v, c, s.now, TrashPolicy{Rules: s.trash, Now: s.now, Holds: s.holds})
 		if err != nil {
 			b.Fatal(err)
 		}
