@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestLockOfKilledCommandIsOverriddenOnceStale(t *testing.T) {
+func TestLockOfMailServerIsOverriddenOnceStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, err := os.Open(t.TempDir())
 		if err != nil {
@@ -21,6 +21,24 @@ func TestLockOfKilledCommandIsOverriddenOnceStale(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := WithLock(t.Context(), dir, UIDListLock, func() error { return nil }); err != nil || time.Since(left) < StaleLockAge {
+			t.Errorf("after %v: %v", time.Since(left), err)
+		}
+	})
+}
+
+func TestLockOfKilledCommandIsOverriddenAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, err := os.Open(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = dir.Close() }()
+		lock, left := filepath.Join(dir.Name(), UIDListLock), time.Now()
+		err = WithLock(t.Context(), dir, UIDListLock, func() error { return os.Link(lock, lock+".kept") })
+		if err := errors.Join(err, os.Rename(lock+".kept", lock)); err != nil {
+			t.Fatal(err)
+		}
+		if err := WithLock(t.Context(), dir, UIDListLock, func() error { return nil }); err != nil || time.Since(left) > time.Second {
 			t.Errorf("after %v: %v", time.Since(left), err)
 		}
 	})
