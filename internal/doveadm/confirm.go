@@ -118,10 +118,18 @@ func (u *User) confirmFolder(ctx context.Context, dir string, files []string) (h
 	}
 }
 
-// Resync makes the index of a folder match its files. It ignores a folder that the user does not have.
-func (u *User) Resync(ctx context.Context, dir string) error {
+// DropMissing removes the messages without a file from the index of an sdbox folder. Fetching one
+// would end the user's session. It ignores a folder that the user does not have.
+func (u *User) DropMissing(ctx context.Context, dir string) error {
 	name, err := u.nameOf(ctx, dir)
-	if err == nil && name != "" {
+	if err != nil || name == "" {
+		return err
+	}
+	rows, err := u.Run(ctx, "fetch", "mailbox mailbox-guid uid", "mailbox", name)
+	isMissing := func(r Row) bool {
+		return r.Folder == name && !exists(filepath.Join(dir, maildir.SdboxPrefix+r.UID.String()))
+	}
+	if err != nil || slices.ContainsFunc(rows, isMissing) {
 		_, err = u.Run(ctx, "force-resync", name)
 	}
 	return err

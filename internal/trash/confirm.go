@@ -80,16 +80,28 @@ func (p *plan) confirm(ctx context.Context) error {
 }
 
 // resyncIncomplete updates the sdbox indexes that have returned without some of their folders' files.
+// The restore has skipped those, or the trash has taken their removal for a move.
 func (p *plan) resyncIncomplete(ctx context.Context) {
-	done := map[string]bool{}
+	failed := map[string]bool{} // a repeated restore needs their indexes
 	for _, j := range p.jobs {
-		if !errors.Is(j.err, fs.ErrExist) || !j.isSdboxMessage() || p.isUnindexed(j) || done[j.dir] || exists(j.dir, j.name) {
+		if !errors.Is(j.err, fs.ErrExist) {
+			failed[j.dir] = failed[j.dir] || j.err != nil
+		} else if p.user == nil && j.isSdboxMessage() && !p.isUnindexed(j) && !exists(j.dir, j.name) {
+			p.note(noteResync)
+		}
+	}
+	user := p.user
+	for _, d := range p.tree.dirs {
+		if !p.made[d.path] || d.unindexed || failed[d.path] || !p.tree.isSdboxFolder(d) {
 			continue
 		}
-		if done[j.dir] = true; p.user == nil {
-			p.note(noteResync)
-		} else if err := p.user.Resync(ctx, j.dir); err != nil {
-			p.fail(j.dir, fmt.Errorf("update Dovecot's index: %w", err))
+		if user == nil { // a plan without mail has not asked for it
+			if user = p.seq.user(ctx, p.target); user == nil {
+				return
+			}
+		}
+		if err := user.DropMissing(ctx, d.path); err != nil {
+			p.fail(d.path, fmt.Errorf("update Dovecot's index: %w", err))
 		}
 	}
 }

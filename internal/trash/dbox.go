@@ -45,6 +45,21 @@ func dboxConflicts(files []*file) (blocked func(*directory) bool) {
 	return func(d *directory) bool { return mdbox || tops[d.removedTop()] }
 }
 
+// isSdboxFolder reports whether a directory is for the message files of an sdbox folder.
+func (t *tree) isSdboxFolder(d *directory) bool {
+	if filepath.Base(d.path) != maildir.DboxMails {
+		return false
+	}
+	for ; d.parent != nil; d = d.parent {
+		storage := filepath.Join(d.parent.path, maildir.MdboxStorage)
+		isStorage := func(removed *directory) bool { return removed.path == storage }
+		if exists(storage, ".") || slices.ContainsFunc(t.dirs, isStorage) {
+			return false
+		}
+	}
+	return true
+}
+
 // hasMdbox reports whether the path is a home or a mail directory with mdbox storage.
 func (m *Mount) hasMdbox() bool {
 	return slices.ContainsFunc([]string{".", "mdbox", "mail"}, func(name string) bool {

@@ -159,7 +159,7 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		return p.explainClosed(err)
 	}
 	if reused && slices.ContainsFunc(p.jobs, func(j *job) bool { return j.err == nil }) {
-		r.note(fmt.Sprintf("this includes files of an earlier account %q, which was removed at %s; --since can leave them out",
+		r.note(fmt.Sprintf("this includes files from before the removal of %q at %s; if the account has a new owner, --since can leave them out",
 			top.path, time.Unix(0, top.deleted).Format(time.DateTime)))
 	}
 	return errors.Join(r.finish(ctx, p.target), p.restoreHome(ctx, home))

@@ -364,6 +364,43 @@ func TestMoveBeforeRemovalReturnsOnce(t *testing.T) {
 	}
 }
 
+// A recent link accounts for one of a message's names, and the others return.
+func TestCopiesReturnAfterRecentChange(t *testing.T) {
+	s := newTrashSite(t, false)
+	type scenario struct{ format, change string }
+	users := map[scenario]layoutUser{}
+	for _, format := range []string{"maildir", "sdbox"} {
+		d := startDovecot(t, &site{base: newBase(t), mail: s.mail, dovecotSettings: "mail_location = " + format + ":~/mail"})
+		for _, change := range []string{"flag", "move", "copy"} {
+			u := layoutUser{d, format + change + "@layouts.test", s.account(t, "layouts.test", format+change, vmailID)}
+			c := u.login(t, u.name, nil)
+			fillFolder(t, c, "First")
+			ok(t, "LOGOUT", c.Logout().Wait())
+			u.doveadm(t, "mailbox", "create", "-u", u.name, "Work", "Done")
+			u.doveadm(t, "copy", "-u", u.name, "Work", "mailbox", "First", "all")
+			users[scenario{format, change}] = u
+		}
+	}
+	time.Sleep(11 * time.Second)
+	for sc, u := range users {
+		if sc.change == "flag" {
+			u.doveadm(t, "flags", "add", "-u", u.name, `\Answered`, "mailbox", "Work", "all")
+		} else {
+			u.doveadm(t, sc.change, "-u", u.name, "Done", "mailbox", "Work", "all")
+		}
+		ok(t, "removing the home", os.RemoveAll(u.home))
+		harness.Run(t, "trash", "restore", "--dovecot-conf", u.conf, u.home)
+		c, shown, readable := u.login(t, u.name, nil), 0, 0
+		for _, folder := range []string{"First", "Work", "Done"} {
+			shown += selectBox(t, c, folder)
+			readable += len(search(t, c, &imap.SearchCriteria{Body: []string{"some text"}}))
+		}
+		if shown != 20 || readable != 20 {
+			t.Errorf("%+v: the account shows %d messages, and %d with their text; want 20", sc, shown, readable)
+		}
+	}
+}
+
 func TestSlowlyMovedMailDoesNotAlsoReturnToTrash(t *testing.T) {
 	u := newLayoutUser(t, newSite(t), "")
 	c := u.login(t, u.name, nil)
