@@ -32,8 +32,8 @@ func lostServerReturns(t *testing.T, startS3 func(testing.TB) *harness.S3Server)
 			g.admin(append([]string{"restore", "--take-over", "--from", b.poolFile, "--conf", g.Admin}, g.keys...)...)
 		})
 		b.serve(g)
-		g.wantAllMail("after the restore")
 		g.servers["s1"].dovecot.doveadm(t, "force-resync", "-u", mdboxUser, "INBOX") // see docs/guides/bucket.md
+		g.wantAllMail("after the restore")
 	}
 	g.awaitShipped()
 	g.admin(g.withAccess("verify", "--conf", g.Admin, coldPool)...)
