@@ -11,7 +11,8 @@ import (
 // that are no longer cached.
 
 const (
-	evictionSample = 16 // volumes that compete for each eviction
+	evictionSample = 16 // neighbours in the map that compete for an eviction
+	evictionRuns   = 3  // of such neighbours, because active volumes accumulate in some parts of the map
 	rootShare      = 8  // a full cache trims the root volume above 1/rootShare of its size
 	retainedShare  = 8  // a full cache leaves 1/retainedShare of its size to retained data
 )
@@ -39,7 +40,7 @@ func (c *Cache) evict() {
 // idle time. The size matters because a busy account's cache grows without limit, and
 // would otherwise displace all quieter accounts. The root volume is the last resort.
 func (c *Cache) victim() objstore.VolumeID {
-	victim, worst, sampled := objstore.RootVolume, 0.0, 0
+	victim, worst := objstore.RootVolume, 0.0
 	consider := func(v objstore.VolumeID, vc *volumeCache) {
 		if v == objstore.RootVolume || vc == nil {
 			return
@@ -49,10 +50,13 @@ func (c *Cache) victim() objstore.VolumeID {
 		}
 	}
 	consider(c.latest, c.volumes[c.latest]) // it has probably just grown
-	for v, vc := range c.volumes {
-		consider(v, vc)
-		if sampled++; sampled == evictionSample {
-			break
+	for range evictionRuns {
+		sampled := 0
+		for v, vc := range c.volumes {
+			consider(v, vc)
+			if sampled++; sampled == evictionSample {
+				break
+			}
 		}
 	}
 	return victim
