@@ -18,6 +18,9 @@ func (fs *FS) SetAttr(ctx context.Context, c objstore.SetAttr, dropSetID bool, b
 		return objstore.Attr{}, err
 	}
 	defer fs.release(f)
+	if c.Mode&setIDBits != 0 {
+		f.gotPrivileges.Store(true)
+	}
 	f.commitMu.Lock()
 	defer f.commitMu.Unlock()
 	if _, err := f.flushLocked(ctx, objstore.Ordered); err != nil {

@@ -28,6 +28,9 @@ type file struct {
 	syncs   atomic.Int32  // under way, by Fsync
 	isNew   atomic.Bool   // open since its creation, and not exempt from quotas
 
+	openedPlain   atomic.Bool // it had no set-ID bits and no extended attributes when it was opened
+	gotPrivileges atomic.Bool // it may have received either since
+
 	recovered atomic.Bool // open since before a crash, so orphan may be wrongly false
 	incoming  atomic.Bool // a new message that has only its temporary name
 
@@ -185,6 +188,7 @@ func (f *file) load(ctx context.Context, a *objstore.Attr) (keep bool, err error
 		return true, nil
 	}
 	f.loaded, f.csize, f.size, f.seen = true, a.Size, a.Size, a.Mtime
+	f.openedPlain.Store(!a.HasXattr && a.Mode&setIDBits == 0)
 	if a.HasXattr {
 		f.xattr.Store(1)
 	}

@@ -249,6 +249,7 @@ func (fs *FS) Forget(ino objstore.Ino) {
 func (fs *FS) noteXattr(ino objstore.Ino) {
 	if f := fs.table.get(ino); f != nil {
 		f.xattr.Store(1)
+		f.gotPrivileges.Store(true)
 	}
 }
 

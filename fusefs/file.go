@@ -131,7 +131,7 @@ func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	err := r.guard.ChangeData(r.ctx, in.Pid, h.Ino(), func(ctx context.Context) (err error) {
 		at, err = h.Place(ctx, data, in.Offset, cachefs.WriteOptions{
 			Append:    in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
-			DropSetID: in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0,
+			DropSetID: in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 && r.mayHavePrivileges(h.Ino()),
 			By:        cachefs.Caller{Uid: in.Uid, Gid: in.Gid},
 		})
 		return err
@@ -142,6 +142,9 @@ func (r *raw) write(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	r.cache.Sizes.Wrote(h.file.size, h.Handle, in, at)
 	return uint32(len(data)), fuse.OK
 }
+
+// mayHavePrivileges saves most writes two reads of the store. A cluster's client serves them from its cache.
+func (r *raw) mayHavePrivileges(ino objstore.Ino) bool { return r.shared || !r.fs.IsUnprivileged(ino) }
 
 // Flush implements fuse.RawFileSystem.
 func (r *raw) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {

@@ -37,6 +37,9 @@ func (r *raw) GetXAttr(_ <-chan struct{}, in *fuse.InHeader, name string, dest [
 	if s := xattrName(name); !s.Ok() {
 		return 0, s
 	}
+	if name == "security.capability" && !r.mayHavePrivileges(objstore.Ino(in.NodeId)) {
+		return 0, fuse.ENODATA
+	}
 	v, err := r.fs.GetXattr(r.ctx, objstore.Ino(in.NodeId), name)
 	if err != nil {
 		return 0, r.status(opGetXattr, in, err)

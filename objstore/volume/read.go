@@ -164,14 +164,6 @@ func getXattr(v View, ino objstore.Ino, name string) ([]byte, error) {
 	if err := checkXattrName(name); err != nil {
 		return nil, err
 	}
-	if name == "security.capability" { // the kernel asks before most writes, and an absent key costs a database read
-		var in inode
-		if err := readInode(v, ino, &in); err != nil {
-			return nil, err
-		} else if !in.HasXattr {
-			return nil, objstore.NoAttr
-		}
-	}
 	key := appendNameKey(nil, kXattr, ino, name)
 	val, err := v.Get(key)
 	if err != nil {

@@ -200,5 +200,15 @@ func TestXattr(t *testing.T) {
 			_, err := unix.Getxattr(f, "security.capability", make([]byte, 20))
 			wantErr(t, "capability after "+name, err, unix.ENODATA)
 		}
+
+		fd, err := unix.Open(f, unix.O_WRONLY, 0)
+		must(t, err)
+		defer unix.Close(fd)
+		must(t, unix.Setxattr(f, "security.capability", caps, 0))
+		wantBytes(t, "capability of an open file", getxattr(t, f, "security.capability"), caps)
+		_, err = unix.Write(fd, []byte("x"))
+		must(t, err)
+		_, err = unix.Getxattr(f, "security.capability", make([]byte, 20))
+		wantErr(t, "capability after a write to the open file", err, unix.ENODATA)
 	})
 }
