@@ -146,7 +146,9 @@ func (m *model) unlink(p *mnode, name string) {
 		p.a.Nlink--
 	} else {
 		n.a.Nlink--
-		n.newLinks = max(n.newLinks-1, 0)
+		if n.newLinks < 7 {
+			n.newLinks = max(n.newLinks-1, 0)
+		}
 	}
 	m.changed(n)
 	delete(p.names, name)

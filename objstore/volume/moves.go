@@ -14,7 +14,7 @@ import (
 const (
 	// moveTime is the longest time between two steps of a move.
 	moveTime = 10 * time.Second
-	// newLinksMask selects the bits, and is the highest number.
+	// newLinksMask selects the bits, and stands for all higher numbers too.
 	newLinksMask = 7
 )
 
@@ -31,12 +31,39 @@ func (in *inode) hasSeveralNames() bool { return !in.IsDir() && in.Nlink > 1 }
 
 // change records a change that adds or removes some links, or none.
 func (in *inode) change(now, links int64) {
-	newLinks := min(max(in.newLinks(now)+links, 0), newLinksMask)
+	newLinks := in.newLinks(now)
+	if newLinks < newLinksMask {
+		newLinks = max(newLinks+links, 0)
+	}
 	in.Nlink = uint32(max(int64(in.Nlink)+links, 0))
+	in.setCtime(now, newLinks)
+}
+
+func (in *inode) setCtime(now, newLinks int64) {
 	in.Ctime, in.dirty = later(in.Ctime, now), true
 	if in.hasSeveralNames() {
 		in.Ctime += (newLinks - in.Ctime) & newLinksMask
 	}
+}
+
+// renewLink makes a link recent again when it leaves its temporary name. Dovecot links a whole
+// batch of messages before it renames the first.
+func (t *tx) renewLink(m moving) error {
+	if m.old.isDir() {
+		return nil
+	}
+	in, err := t.child(m.old.ino)
+	if err != nil || !in.hasSeveralNames() || in.newLinks(t.now) > 0 {
+		return err
+	}
+	temporary := strings.HasPrefix(m.c.OldName, maildir.TempPrefix)
+	if !temporary && m.from != m.to {
+		temporary, err = t.hasPath(m.from, "tmp")
+	}
+	if temporary {
+		in.setCtime(t.now, max(in.Ctime&newLinksMask, 1))
+	}
+	return err
 }
 
 // isMovedFrom reports whether the unlink of a name is the last step of a move. An IMAP client

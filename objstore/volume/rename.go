@@ -40,6 +40,9 @@ func (t *tx) rename(c objstore.Rename) (res objstore.Result, err error) {
 	if err = t.markXapianTables(c); err != nil {
 		return res, err
 	}
+	if err = t.renewLink(m); err != nil {
+		return res, err
+	}
 	if m.over {
 		switch {
 		case m.old.isDir() && !m.new.isDir():
