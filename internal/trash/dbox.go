@@ -51,13 +51,25 @@ func (t *tree) isSdboxFolder(d *directory) bool {
 		return false
 	}
 	for ; d.parent != nil; d = d.parent {
-		storage := filepath.Join(d.parent.path, maildir.MdboxStorage)
-		isStorage := func(removed *directory) bool { return removed.path == storage }
-		if exists(storage, ".") || slices.ContainsFunc(t.dirs, isStorage) {
+		if t.isMdboxStorage(filepath.Join(d.parent.path, maildir.MdboxStorage), filepath.Base(d.path) == maildir.DboxFolders) {
 			return false
 		}
 	}
 	return true
+}
+
+// isMdboxStorage tells the live or removed storage of an mdbox from a folder or an account of the
+// same name. It has no subdirectories, and can be empty if its indexes and files are elsewhere.
+func (t *tree) isMdboxStorage(path string, besideFolders bool) bool {
+	entries, err := os.ReadDir(path)
+	isMail := func(e os.DirEntry) bool { return !e.IsDir() && maildir.IsMdboxFile(maildir.MdboxStorage, e.Name()) }
+	wasMail := func(f *file) bool { return f.dir.path == path && maildir.IsDboxFile(f.path()) }
+	if slices.ContainsFunc(entries, isMail) || slices.ContainsFunc(t.files, wasMail) {
+		return true
+	}
+	wasStorage := func(d *directory) bool { return d.path == path && len(d.children) == 0 }
+	isStorage := !errors.Is(err, os.ErrNotExist) && !slices.ContainsFunc(entries, os.DirEntry.IsDir)
+	return besideFolders && (isStorage || slices.ContainsFunc(t.dirs, wasStorage))
 }
 
 // hasMdbox reports whether the path is a home or a mail directory with mdbox storage.
