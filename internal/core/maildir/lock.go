@@ -21,9 +21,9 @@ const (
 	touchInterval = 10 * time.Second
 )
 
-// flockedMode marks a lock file whose owner also holds its flock. A process ID in the file would
+// FlockedMode marks a lock file whose owner also holds its flock. A process ID in the file would
 // not do: a mail server in a container could take the running owner for dead.
-const flockedMode = unix.S_ISVTX | 0o644
+const FlockedMode = unix.S_ISVTX | 0o644
 
 // KeepFresh calls touch periodically while fn runs, so that a lock file does not become stale.
 func KeepFresh(touch, fn func() error) error {
@@ -50,7 +50,7 @@ func WithLock(ctx context.Context, dir *os.File, name string, fn func() error) e
 		fd, err := unix.Openat(int(dir.Fd()), name, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, 0o644)
 		if err == nil {
 			if unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB) == nil {
-				_ = unix.Fchmod(fd, flockedMode) // without the mark, the file becomes stale by its age
+				_ = unix.Fchmod(fd, FlockedMode) // without the mark, the file becomes stale by its age
 			}
 			touch := func() error { return unix.UtimesNanoAt(int(dir.Fd()), name, nil, unix.AT_SYMLINK_NOFOLLOW) }
 			return errors.Join(KeepFresh(touch, fn), unix.Unlinkat(int(dir.Fd()), name, 0), unix.Close(fd))
@@ -69,7 +69,7 @@ func removeIfStale(dir *os.File, name string) error {
 	err := unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
 	if err == nil && time.Since(time.Unix(st.Mtim.Unix())) > StaleLockAge {
 		err = unix.Unlinkat(int(dir.Fd()), name, 0)
-	} else if err == nil && st.Mode == unix.S_IFREG|flockedMode {
+	} else if err == nil && st.Mode == unix.S_IFREG|FlockedMode {
 		err = removeIfAbandoned(dir, name)
 	}
 	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ESTALE) {
@@ -78,7 +78,7 @@ func removeIfStale(dir *os.File, name string) error {
 	return err
 }
 
-// removeIfAbandoned removes a file with flockedMode unless its owner is running.
+// removeIfAbandoned removes a file with FlockedMode unless its owner is running.
 func removeIfAbandoned(dir *os.File, name string) error {
 	fd, err := unix.Openat(int(dir.Fd()), name, unix.O_WRONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -91,7 +91,7 @@ func removeIfAbandoned(dir *os.File, name string) error {
 		return err
 	}
 	var held unix.Stat_t // the name may have had a new owner since the caller's check
-	if err := unix.Fstat(fd, &held); err != nil || held.Nlink == 0 || held.Mode != unix.S_IFREG|flockedMode {
+	if err := unix.Fstat(fd, &held); err != nil || held.Nlink == 0 || held.Mode != unix.S_IFREG|FlockedMode {
 		return err
 	}
 	return unix.Unlinkat(int(dir.Fd()), name, 0)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -65,6 +66,24 @@ func TestHeldLockIsRespected(t *testing.T) {
 		t.Errorf("got %v, want a timeout", err)
 	}
 	live.wantFiles(lock)
+}
+
+func TestKilledCommandsLockIsRemoved(t *testing.T) {
+	const lock = "/alice/" + maildir.UIDListLock
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	d := destination{live.FS}
+	ctx, cancel := context.WithTimeout(t.Context(), maildir.StaleLockAge/2)
+	defer cancel()
+	died := make(chan struct{})
+	go func() {
+		defer close(died)
+		t.Error(d.WithLock(ctx, lock, func() error { runtime.Goexit(); return nil }))
+	}()
+	<-died
+	live.wantFiles("/alice/cur/old", lock)
+	live.must(d.WithLock(ctx, lock, func() error { return nil }))
+	live.wantFiles("/alice/cur/old")
 }
 
 func TestNewFolderKeepsRightsAndSubscription(t *testing.T) {

@@ -6,18 +6,10 @@ import (
 	"fmt"
 	"path"
 	"strings"
-	"time"
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/core/filecopy"
-	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
-)
-
-const (
-	lockTimeout = maildir.StaleLockAge + time.Minute
-	lockPoll    = 50 * time.Millisecond
 )
 
 // destination implements mailmerge.Destination without a mount.
@@ -112,48 +104,4 @@ func (d destination) Replace(ctx context.Context, file, temporary, text string, 
 		return err
 	}
 	return d.fs.SyncDir(ctx, dir.Ino, losses)
-}
-
-// WithLock creates the file without a maildir.LockMark. Mounts would remove a marked lock, because none of them holds it.
-func (d destination) WithLock(ctx context.Context, file string, fn func() error) error {
-	dir, err := d.lookup(ctx, path.Dir(file))
-	name, began := path.Base(file), time.Now()
-	for err == nil {
-		var lock objstore.Attr
-		lock, err = d.fs.Make(ctx, objstore.Create{Parent: dir.Ino, Name: name, Mode: objstore.ModeRegular | 0o644, Uid: dir.Uid, Gid: dir.Gid})
-		if err == nil {
-			touch := func() error {
-				_, err := d.fs.SetAttr(ctx, objstore.SetAttr{Ino: lock.Ino, Set: objstore.SetMtime, Mtime: time.Now().UnixNano()}, false, cachefs.Caller{})
-				return err
-			}
-			return errors.Join(maildir.KeepFresh(touch, fn), d.fs.Remove(context.WithoutCancel(ctx), objstore.Remove{Parent: dir.Ino, Name: name, Only: lock.Ino}))
-		}
-		if errors.Is(err, objstore.Exist) && time.Since(began) < lockTimeout {
-			err = errors.Join(wait.Sleep(ctx, lockPoll), d.removeStaleLock(ctx, dir.Ino, name))
-		}
-	}
-	return fmt.Errorf("take the lock %q: %w", file, err)
-}
-
-// removeStaleLock removes a lock file that is old, or whose mount no longer holds it.
-func (d destination) removeStaleLock(ctx context.Context, dir objstore.Ino, name string) error {
-	err := d.fs.Exclusive(ctx, dir, maildir.LockDecisionByte, func(ctx context.Context) error {
-		lock, err := d.fs.Lookup(ctx, dir, name)
-		if err != nil {
-			return err
-		}
-		stale := time.Since(time.Unix(0, lock.Ctime)) > maildir.StaleLockAge
-		if !stale && maildir.IsMarkedLock(name, lock.Rdev) {
-			held, err := d.fs.LockFileHeld(ctx, lock.Ino)
-			stale = err == nil && !held // older releases cannot tell
-		}
-		if !stale {
-			return nil
-		}
-		return d.fs.Remove(ctx, objstore.Remove{Parent: dir, Name: name, Only: lock.Ino})
-	})
-	if objstore.Gone(err) || errors.Is(err, objstore.Exist) { // released or replaced meanwhile
-		return nil
-	}
-	return err
 }

@@ -1,0 +1,102 @@
+package rescue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"path"
+	"time"
+
+	"pillarbox/cachefs"
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/core/wait"
+	"pillarbox/objstore"
+	"pillarbox/objstore/locks"
+)
+
+const (
+	lockTimeout = maildir.StaleLockAge + time.Minute
+	lockPoll    = 50 * time.Millisecond
+)
+
+// WithLock follows the protocol of maildir.WithLock. It creates the file without a maildir.LockMark:
+// mounts would remove a marked lock, because none of them holds it.
+func (d destination) WithLock(ctx context.Context, file string, fn func() error) error {
+	dir, err := d.lookup(ctx, path.Dir(file))
+	name, began := path.Base(file), time.Now()
+	for err == nil {
+		var lock objstore.Attr
+		lock, err = d.fs.Make(ctx, objstore.Create{Parent: dir.Ino, Name: name, Mode: objstore.ModeRegular | 0o644, Uid: dir.Uid, Gid: dir.Gid})
+		if err == nil {
+			return d.holdLock(ctx, objstore.Remove{Parent: dir.Ino, Name: name, Only: lock.Ino}, fn)
+		}
+		if errors.Is(err, objstore.Exist) && time.Since(began) < lockTimeout {
+			err = errors.Join(wait.Sleep(ctx, lockPoll), d.removeStaleLock(ctx, dir.Ino, name))
+		}
+	}
+	return fmt.Errorf("take the lock %q: %w", file, err)
+}
+
+// holdLock calls fn, and then removes the new lock file.
+func (d destination) holdLock(ctx context.Context, remove objstore.Remove, fn func() error) error {
+	set := func(c objstore.SetAttr) error {
+		c.Ino = remove.Only
+		_, err := d.fs.SetAttr(ctx, c, false, cachefs.Caller{})
+		return err
+	}
+	if unlock := d.tryFlock(ctx, remove.Only); unlock != nil {
+		defer unlock()
+		_ = set(objstore.SetAttr{Set: objstore.SetMode, Mode: maildir.FlockedMode}) // without the mode, the file becomes stale by its age
+	}
+	touch := func() error { return set(objstore.SetAttr{Set: objstore.SetMtime, Mtime: time.Now().UnixNano()}) }
+	return errors.Join(maildir.KeepFresh(touch, fn), d.fs.Remove(context.WithoutCancel(ctx), remove))
+}
+
+// tryFlock returns nil unless it gets the file's flock. A single node has no other process that could hold it.
+func (d destination) tryFlock(ctx context.Context, ino objstore.Ino) (unlock func()) {
+	h, err := d.fs.Open(ctx, ino)
+	if err != nil {
+		return nil
+	}
+	lock := locks.Lock{Owner: locks.Owner{ID: rand.Uint64(), Flock: true}, Write: true, End: math.MaxInt64}
+	answer, err := h.Lock(ctx, locks.Request{Op: locks.Try, Lock: lock})
+	if granted := err == nil && answer.Granted; !granted && !errors.Is(err, objstore.Unsupported) {
+		h.Release()
+		return nil
+	}
+	return func() {
+		_, _ = h.Lock(context.WithoutCancel(ctx), locks.Request{Op: locks.Unlock, Lock: lock}) // it also ends with the lease
+		h.Release()
+	}
+}
+
+// removeStaleLock removes a lock file that is old, or that its mount or command no longer holds.
+func (d destination) removeStaleLock(ctx context.Context, dir objstore.Ino, name string) error {
+	err := d.fs.Exclusive(ctx, dir, maildir.LockDecisionByte, func(ctx context.Context) error {
+		lock, err := d.fs.Lookup(ctx, dir, name)
+		if err != nil {
+			return err
+		}
+		stale := time.Since(time.Unix(0, lock.Ctime)) > maildir.StaleLockAge
+		if !stale && maildir.IsMarkedLock(name, lock.Rdev) {
+			held, err := d.fs.LockFileHeld(ctx, lock.Ino)
+			stale = err == nil && !held // older releases cannot tell
+		}
+		if !stale && lock.Mode == objstore.ModeRegular|maildir.FlockedMode {
+			if unlock := d.tryFlock(ctx, lock.Ino); unlock != nil {
+				defer unlock()
+				stale = true
+			}
+		}
+		if !stale {
+			return nil
+		}
+		return d.fs.Remove(ctx, objstore.Remove{Parent: dir, Name: name, Only: lock.Ino})
+	})
+	if objstore.Gone(err) || errors.Is(err, objstore.Exist) { // released or replaced meanwhile
+		return nil
+	}
+	return err
+}
