@@ -15,7 +15,7 @@ func TestHibernatedIdleAcrossHosts(t *testing.T) {
 	harness.Long(t)
 	hosts := newHosts(t, 2)
 	hosts[1].dovecotSettings = `
-imap_hibernate_timeout = 1s
+imap_hibernate_timeout = 5s
 mailbox_idle_check_interval = 1h
 service imap {
   unix_listener imap-master {
@@ -30,7 +30,8 @@ service imap-hibernate {
 	mx, imap := startDovecot(t, hosts[0]), startDovecot(t, hosts[1])
 	hosts[0].account(t, "idle.test", "user", vmailID)
 	session := &idler{user: "user@idle.test", heard: make(chan heard, 100)}
-	pauses := []time.Duration{4 * time.Second, 3 * time.Second, 0, 4 * time.Second}
+	// Dovecot drops an event in the last 0.5 s before it hibernates, so no delivery may come near that time.
+	pauses := []time.Duration{4 * time.Second, 8 * time.Second, 0, 8 * time.Second}
 	mail := loadMail(t, len(pauses)+1)
 	deliver := func(i int) { inject(t, mx.lmtp, "LHLO", 1, mail[i:i+1], func(int) string { return session.user }) }
 	deliver(0)
