@@ -141,13 +141,13 @@ QUICK = /test/(e2e Test(Tour|PostfixVirtual|DovecotLMTP|TwoHosts)|s3 TestSharing
 
 # Tests that repeat the same steps many times. The race detector runs their short size.
 BULK_TESTS = DamageWhileOpen DamageWhileRunning FileModel HistoryIsBounded ListingsMatchModel \
-	ManyNames ManyS3Users RandomFaultsConverge RotWhileRunning S3CommandsFollowModel Salvage \
-	SplitUnderLoadAndKills TransferWritesTheDifference VerifyUnderLoad
+	ManyNames ManyS3Users PowerCutsDuringErasure RandomFaultsConverge RotWhileRunning \
+	S3CommandsFollowModel Salvage SplitUnderLoadAndKills TransferWritesTheDifference VerifyUnderLoad
 BULK = ^Test($(subst $() ,|,$(BULK_TESTS)))$$
 
 # The unit tests that `make test` leaves to `make test-suites`.
 SLOW_TESTS = $(BULK_TESTS) CheckFindsFlips CheckFindsGarbage CrashIsNeverTakenForRollback LentTorture \
-	MonitorsChangeAddresses PowerCutsDuringErasure QuotaAlarmInQuorum SeparateModule TakenOverInTheMidst
+	MonitorsChangeAddresses QuotaAlarmInQuorum SeparateModule TakenOverInTheMidst
 SLOW = Test($(subst $() ,|,$(SLOW_TESTS)))
 SLOW_PACKAGES = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^func $(SLOW)\b' .)))
 
