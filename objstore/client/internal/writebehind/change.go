@@ -23,6 +23,8 @@ type change struct {
 	ino    objstore.Ino
 	nextID uint64 // 0 if the leader executed the change
 
+	confirmers int // batches whose response has confirmed nextID, or still can
+
 	inodes []objstore.Ino // that a local change may have altered
 
 	bytes   int  // of file data or of an extended attribute

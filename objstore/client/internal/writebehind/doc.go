@@ -42,7 +42,8 @@
 //	confirm  The last request in flight ends, and no failed request can still be applied.
 //	suspend  Like confirm, but the notification stream is not live.
 //	revoke   A response has no offer, a request's outcome is unknown, the leader rejects a
-//	         change, the turn changes, or the client completes a recall.
+//	         change or does not confirm its next free ID, the turn changes, or the client
+//	         completes a recall.
 //
 // Execute needs the state delegated and no request in flight. The state revoked lasts until
 // all requests in flight have ended, because their responses may carry outdated offers.

@@ -197,7 +197,9 @@ func (q *Queue) sendBatch(g *group, commit bool, received func()) (upTo uint64, 
 			level = objstore.Committed
 		}
 		header, began := objstore.Request{Session: q.cfg.SessionID, Ack: g.seqs.ack()}, time.Now()
-		return to.ApplyMade(ctx, g.pg, header, toMade(batch), level, func(outcomes []objstore.Outcome) {
+		answered := false
+		err = to.ApplyMade(ctx, g.pg, header, toMade(batch), level, func(outcomes []objstore.Outcome) {
+			answered = true
 			if time.Since(began) < distantTime {
 				q.slowBatches.Store(0)
 			} else {
@@ -206,6 +208,10 @@ func (q *Queue) sendBatch(g *group, commit bool, received func()) (upTo uint64, 
 			q.verifyBatch(g, turn, batch, outcomes)
 			received()
 		})
+		if !answered {
+			q.abandonBatch(g, turn, batch)
+		}
+		return err
 	})
 	return upTo, err
 }
@@ -219,6 +225,9 @@ func (q *Queue) nextBatch(g *group, turn uint64, commit bool) (batch []*change, 
 		return nil, 0, fmt.Errorf("placement group %d has another leader: %w", g.pg, objstore.Elsewhere)
 	}
 	batch = slices.Clone(firstBatch(g.unsent))
+	for _, c := range batch {
+		c.confirmers++
+	}
 	switch {
 	case len(batch) > 0:
 		upTo = batch[len(batch)-1].pos
@@ -248,25 +257,4 @@ func toMade(batch []*change) []objstore.Made {
 		list[i] = objstore.Made{Seq: c.seq, When: c.timestamp, Change: c.op}
 	}
 	return list
-}
-
-// verifyBatch compares the leader's outcomes with the local results.
-func (q *Queue) verifyBatch(g *group, turn uint64, batch []*change, outcomes []objstore.Outcome) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.cfg.Session.Turn(g.pg) != turn {
-		return // the replay covers the batch
-	}
-	for i, c := range batch {
-		o := outcomes[i]
-		switch {
-		case c.state != unsent: // an earlier attempt has delivered it
-			continue
-		case o.Err != nil || o.Ino != c.ino || o.Next != 0 && o.Next != c.nextID:
-			q.reject(g, c, o)
-		case o.Next == 0:
-			q.volumes[c.op.Volume()].delegation.fire(revoke)
-		}
-		q.markReceived(g, c.pos)
-	}
 }
