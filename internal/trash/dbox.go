@@ -63,13 +63,25 @@ func (t *tree) isSdboxFolder(d *directory) bool {
 func (t *tree) isMdboxStorage(path string, besideFolders bool) bool {
 	entries, err := os.ReadDir(path)
 	isMail := func(e os.DirEntry) bool { return !e.IsDir() && maildir.IsMdboxFile(maildir.MdboxStorage, e.Name()) }
-	wasMail := func(f *file) bool { return f.dir.path == path && maildir.IsDboxFile(f.path()) }
-	if slices.ContainsFunc(entries, isMail) || slices.ContainsFunc(t.files, wasMail) {
+	if slices.ContainsFunc(entries, isMail) || t.hadDboxFile(path) {
 		return true
 	}
 	wasStorage := func(d *directory) bool { return d.path == path && len(d.children) == 0 }
 	isStorage := !errors.Is(err, os.ErrNotExist) && !slices.ContainsFunc(entries, os.DirEntry.IsDir)
 	return besideFolders && (isStorage || slices.ContainsFunc(t.dirs, wasStorage))
+}
+
+// hadDboxFile reports whether the trash has a dbox file from a directory.
+func (t *tree) hadDboxFile(dir string) bool {
+	if t.dboxDirs == nil {
+		t.dboxDirs = map[string]bool{}
+		for _, f := range t.files {
+			if !t.dboxDirs[f.dir.path] && maildir.IsDboxFile(f.path()) {
+				t.dboxDirs[f.dir.path] = true
+			}
+		}
+	}
+	return t.dboxDirs[dir]
 }
 
 // hasMdbox reports whether the path is a home or a mail directory with mdbox storage.

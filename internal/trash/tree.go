@@ -94,6 +94,7 @@ type tree struct {
 
 	subscriptions []*file // newest first
 	links         links
+	dboxDirs      map[string]bool // filled by hadDboxFile
 
 	known   map[objstore.Ino]*directory
 	removed map[objstore.Ino][]objstore.TrashEntry
