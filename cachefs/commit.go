@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/core/mutable"
 	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 )
@@ -190,16 +191,23 @@ type piece struct {
 // commit names the snapshot's bytes in the metadata. It returns the committed
 // size, which may have grown even when it fails. Under commitMu.
 func (f *file) commit(ctx context.Context, s snapshot, p objstore.Promise) (uint64, error) {
-	csize, err := f.tryCommit(ctx, s, p, true)
-	if errors.Is(err, objstore.Invalid) {
-		s.csize = csize
-		csize, err = f.tryCommit(ctx, s, p, false)
+	inline, reserve := true, false
+	for {
+		csize, err := f.tryCommit(ctx, s, p, inline, reserve)
+		switch s.csize = csize; {
+		case inline && errors.Is(err, objstore.Invalid):
+			inline = false
+		case !reserve && errors.Is(err, objstore.NoSpace) && f.fs.mutable.has(f.ino):
+			// A mail server relies on an index write that has returned, and needs it to expunge mail.
+			ctx, reserve = mutable.Mark(ctx), true
+		default:
+			return csize, err
+		}
 	}
-	return csize, err
 }
 
-func (f *file) tryCommit(ctx context.Context, s snapshot, p objstore.Promise, inline bool) (csize uint64, err error) {
-	pl := planner{f: f, ctx: ctx, s: s, inline: inline, spans: map[uint64]*layout{}}
+func (f *file) tryCommit(ctx context.Context, s snapshot, p objstore.Promise, inline, reserve bool) (csize uint64, err error) {
+	pl := planner{f: f, ctx: ctx, s: s, inline: inline, reserve: reserve, spans: map[uint64]*layout{}}
 	if err := pl.plan(); err != nil {
 		return s.csize, err
 	}
@@ -282,6 +290,8 @@ type planner struct {
 	chunk  uint64             // file bytes that a new chunk covers at most
 	spans  map[uint64]*layout // as they will be, by layoutSpan
 	pieces []piece            // ascending, without overlap
+
+	reserve bool // the commit may use the leader's reserve, which takes no Pooled extents
 }
 
 func (pl *planner) plan() error {
@@ -289,7 +299,9 @@ func (pl *planner) plan() error {
 		return pl.planTiny()
 	}
 	pl.chunk = objstore.ChunkSize
-	if pl.s.size > objstore.MinChunkSize {
+	if pl.reserve {
+		pl.chunk = objstore.ResidentMax
+	} else if pl.s.size > objstore.MinChunkSize {
 		n, err := pl.f.fs.store.ChunkSize(pl.f.fs.mutable.mark(pl.ctx, pl.f.ino), pl.f.ino)
 		if err != nil {
 			return err
@@ -363,7 +375,7 @@ func (pl *planner) addRun(segs segList) (int, error) {
 
 // kindOf is where so many bytes go. A whole chunk is one, however small.
 func (pl *planner) kindOf(n int) objstore.ExtentKind {
-	if n <= objstore.ResidentMax && uint64(n) < pl.chunk {
+	if n <= objstore.ResidentMax && (pl.reserve || uint64(n) < pl.chunk) {
 		return objstore.Resident
 	}
 	return objstore.Pooled

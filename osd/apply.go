@@ -40,7 +40,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 			rare.Hit(rare.ReplayAfterFailover)
 			err = g.Clients().AdmitReplay(ctx, r.Session)
 		} else if err = g.Clients().Admit(ctx, c.Volume()); err == nil && grows(c) {
-			noRoom = o.makeRoom()
+			noRoom = o.makeRoomFor(ctx, pg, c)
 		}
 	}
 	if err != nil {

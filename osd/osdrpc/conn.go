@@ -189,7 +189,7 @@ func (c *Conn) Apply(ctx context.Context, pg uint32, r objstore.Request, ch objs
 	if err != nil {
 		return objstore.Result{}, err
 	}
-	m, err := c.osd().Apply(ctx, &osdv1.ApplyRequest{Pg: pg, Request: requestToWire(r), Promise: uint32(p), Change: w})
+	m, err := c.osd().Apply(sendMutable(ctx), &osdv1.ApplyRequest{Pg: pg, Request: requestToWire(r), Promise: uint32(p), Change: w})
 	return decode(ctx, c, m, err, (*decoder).result)
 }
 

@@ -105,7 +105,7 @@ func (o *osdService) Apply(ctx context.Context, m *osdv1.ApplyRequest) (*osdv1.R
 	if d.err != nil {
 		return nil, d.err
 	}
-	r, err := o.of(ctx).Apply(ctx, m.GetPg(), requestFor(ctx, m.GetRequest(), c), c, p)
+	r, err := o.of(ctx).Apply(receiveMutable(ctx), m.GetPg(), requestFor(ctx, m.GetRequest(), c), c, p)
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,6 @@ package e2e
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"strings"
 	"sync"
@@ -157,23 +156,14 @@ func TestOutageDiskFull(t *testing.T) {
 
 func TestOutageClusterFull(t *testing.T) {
 	harness.Long(t)
-	disk := t.TempDir()
-	ok(t, "mounting a tmpfs", unix.Mount("tmpfs", disk, "tmpfs", 0, "size=1g"))
-	t.Cleanup(func() { ok(t, "unmounting the tmpfs", unix.Unmount(disk, 0)) })
-	s, _ := nodeSite(t, harness.Options{Conf: harness.StartClusterIn(t, disk).Conf})
+	s, disk := newSmallCluster(t)
 	outageDiskFull(t, s, disk)
 }
 
 func outageDiskFull(t *testing.T, s *site, disk string) {
 	s.stockPostfix = true
 	a := startAgents(t, s)
-	var st unix.Statfs_t
-	ok(t, "statfs", unix.Statfs(disk, &st))
-	filler := disk + "/filler"
-	must(t, 0, "fallocate", "--length", fmt.Sprint(int64(st.Bavail)*st.Bsize-80<<20), filler) // leaves less than the reserve
-	harness.Eventually(t, "the store is full", func() bool {
-		return errors.Is(os.WriteFile(s.mail+"/probe", a.mail[0].Raw, 0o600), unix.ENOSPC)
-	})
+	filler := fillDisk(t, s, disk)
 	a.deferUntil(func() { ok(t, "freeing space", os.Remove(filler)) })
 }
 

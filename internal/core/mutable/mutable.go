@@ -49,7 +49,8 @@ func IsName(name string) bool {
 
 type contextKey struct{}
 
-// Mark marks the requests that store or read the data of a mutable file.
+// Mark marks the requests that store or read the data of a mutable file. A full OSD accepts a
+// marked write into its reserve.
 func Mark(ctx context.Context) context.Context { return context.WithValue(ctx, contextKey{}, true) }
 
 // IsMarked reports whether ctx comes from Mark.

@@ -12,6 +12,7 @@ import (
 	"pillarbox/internal/core/disk"
 	"pillarbox/objstore"
 	"pillarbox/osd/chunkstore"
+	"pillarbox/osd/wal"
 )
 
 // A measurement of the free space is used for statEvery, or until statBytes of chunks are stored.
@@ -174,6 +175,26 @@ func (f *fullness) roomFor(n int64) error {
 		return fmt.Errorf("%d bytes free on the disk of %s, %d are needed: %w: %w", f.avail, f.dir, n, ErrNoRoom, objstore.NoSpace)
 	}
 	return nil
+}
+
+// HasSpareReserve reports whether each device has half of its reserve left, and at least the space
+// for a flush and a compaction or a new log segment.
+func (eng *Engine) HasSpareReserve() bool {
+	const least = dbRoom + max(chunkstore.ZoneSize, wal.SegmentSize+LogRoom)
+	for f := &eng.full; f != nil; f = f.db {
+		if !f.has(uint64(max(eng.unflushed.Load(), 0)) + max(f.reserve/2, least)) {
+			return false
+		}
+	}
+	return true
+}
+
+// has reports whether n bytes are free on this device, including the reserve.
+func (f *fullness) has(n uint64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.refresh()
+	return f.err == nil && f.avail >= n
 }
 
 // RoomToFlush returns nil if the disk has space for a flush.

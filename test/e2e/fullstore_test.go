@@ -1,0 +1,88 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/emersion/go-imap/v2"
+	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
+)
+
+// newSmallCluster returns a mount of a cluster whose OSDs share a small disk.
+func newSmallCluster(t *testing.T, mountArgs ...string) (*site, string) {
+	disk := t.TempDir()
+	ok(t, "mounting a tmpfs", unix.Mount("tmpfs", disk, "tmpfs", 0, "size=1g"))
+	t.Cleanup(func() { ok(t, "unmounting the tmpfs", unix.Unmount(disk, 0)) })
+	s, _ := nodeSite(t, harness.Options{Conf: harness.StartClusterIn(t, disk).Conf, Args: mountArgs})
+	return s, disk
+}
+
+// fillDisk makes the store full, and returns the file that takes the space.
+func fillDisk(t *testing.T, s *site, disk string) string {
+	var st unix.Statfs_t
+	ok(t, "statfs", unix.Statfs(disk, &st))
+	filler := disk + "/filler"
+	must(t, 0, "fallocate", "--length", fmt.Sprint(int64(st.Bavail)*st.Bsize-80<<20), filler) // leaves less than the reserve
+	harness.Eventually(t, "the store is full", func() bool {
+		return errors.Is(os.WriteFile(s.mail+"/probe", harness.Incompressible(0, 4000), 0o600), unix.ENOSPC)
+	})
+	return filler
+}
+
+func TestIMAPOnFullStore(t *testing.T) {
+	s := newSmallSite(t, 256<<20)
+	expungesWhileFull(t, s, s.base+"/disk")
+}
+
+func TestIMAPOnFullCluster(t *testing.T) {
+	keys := t.TempDir() + "/keys"
+	harness.Run(t, "key", "create", "--key-file", keys)
+	s, disk := newSmallCluster(t, "--key-file", keys, "--encrypt")
+	expungesWhileFull(t, s, disk)
+}
+
+// expungesWhileFull checks that a full store refuses new mail, while users read, flag and expunge theirs.
+func expungesWhileFull(t *testing.T, s *site, disk string) {
+	for _, format := range []string{"maildir", "sdbox", "mdbox"} {
+		t.Run(format, func(t *testing.T) {
+			u := newLayoutUser(t, s, "mail_location = "+format+":~/mail")
+			c := u.login(t, u.name, nil)
+			fillFolder(t, c, "Invoices")
+			for range harness.Scale(2, 8) { // at full size, indexes exceed the size of a small body
+				_, err := c.Copy(all(), "Invoices").Wait()
+				ok(t, "COPY", errors.Join(err, c.Noop().Wait()))
+			}
+			ok(t, "LOGOUT", c.Logout().Wait())
+
+			filler := fillDisk(t, s, disk)
+			defer func() { _ = os.Remove(filler) }() // only a failed test still has it
+			c = u.login(t, u.name, nil)
+			selectBox(t, c, "Invoices")
+			_, err := c.Fetch(all(), &imap.FetchOptions{Envelope: true}).Collect()
+			ok(t, "FETCH", err)
+			ok(t, "STORE", storeFlags(c, all(), imap.StoreFlagsAdd, "Paid"))
+			ok(t, "STORE", storeFlags(c, imap.SeqSet{{Start: 11}}, imap.StoreFlagsAdd, imap.FlagDeleted))
+			ok(t, "EXPUNGE", errors.Join(c.Expunge().Close(), c.Logout().Wait()))
+			u.wantTen(t, "Invoices", "an expunge in a full store", "Paid")
+			u.checkLog(t)
+			if appendMessage(u.login(t, u.name, nil), []byte("Subject: new\r\n\r\n")) == nil {
+				t.Error("the full store accepted a message")
+			}
+
+			ok(t, "freeing space", os.Remove(filler))
+			harness.Eventually(t, "the store has space", func() bool {
+				return os.WriteFile(s.mail+"/probe", harness.Incompressible(0, 100_000), 0o600) == nil
+			})
+			u.wantTen(t, "Invoices", "freeing space", "Paid")
+			c = u.login(t, u.name, nil)
+			ok(t, "APPEND", appendMessage(c, []byte("Subject: new\r\n\r\n")))
+			if n := selectBox(t, c, "INBOX"); n != 1 {
+				t.Errorf("the inbox has %d messages, want 1", n)
+			}
+		})
+	}
+}
