@@ -36,6 +36,14 @@ func categories() []category {
 	}
 }
 
+// commonByTopic has the common commands that `pillarbox help TOPIC` shows before the topic's own.
+var commonByTopic = map[string][]string{
+	"mail":       {"migrate", "trash", "quota"},
+	"monitoring": {"status", "health", "doctor", "top"},
+	"cluster":    {"setup"},
+	"recovery":   {"backup", "restore", "trash"},
+}
+
 func helpCommand() *cli.Command {
 	return &cli.Command{
 		Name: "help", Usage: "show help for a command, or list the commands of a topic", ArgsUsage: "[COMMAND...] | TOPIC",
@@ -55,13 +63,14 @@ func helpText(app *cli.App, words []string, all bool) (string, error) {
 	switch {
 	case all && len(words) > 0:
 		return "", usageError("--all cannot be combined with a command or a topic")
-	case all:
+	case all || slices.Equal(words, []string{"all"}):
 		return fullHelp(app), nil
 	case len(words) == 0:
 		return shortHelp(app), nil
 	}
 	for _, group := range categories() {
 		if len(words) == 1 && words[0] == group.topic {
+			group.commands = slices.Concat(commonByTopic[group.topic], group.commands)
 			return group.help(app), nil
 		}
 	}
@@ -134,7 +143,7 @@ func fullHelp(app *cli.App) string {
 	for _, group := range categories() {
 		text += "\n" + group.help(app)
 	}
-	return text + exampleHelp(app.Name) + exitHelp()
+	return text + exampleHelp(app.Name) + exitHelp() + "\nThe package installs the manual in /usr/share/doc/pillarbox.\n"
 }
 
 func commandHelp(cmd *cli.Command) string {
@@ -245,8 +254,12 @@ func unknownCommand(parent *cli.Command, name string) error {
 	for _, cmd := range parent.VisibleCommands() {
 		names = append(names, cmd.Name)
 	}
-	hint := ""
-	if match := closestName(name, names); match != "" {
+	hint, isTopic := "", slices.ContainsFunc(categories(), func(c category) bool { return c.topic == name })
+	if name == "list" && slices.Contains(names, "ls") {
+		hint = ` (did you mean "ls"?)`
+	} else if isTopic && parent.HelpName == "pillarbox" {
+		hint = fmt.Sprintf(" (for that topic, run 'pillarbox help %s')", name)
+	} else if match := closestName(name, names); match != "" {
 		hint = fmt.Sprintf(" (did you mean %q?)", match)
 	} else if !isPath(name) && isMountPoint(name) {
 		hint = fmt.Sprintf(" (for the mount point, write %q)", "./"+name)

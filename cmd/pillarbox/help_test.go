@@ -69,7 +69,7 @@ func TestExamplesParse(t *testing.T) {
 }
 
 func TestHelpAndVersionForms(t *testing.T) {
-	forms := map[string]string{"": "help", "--help": "help", "--version": "version", "umount /mail --help": "help umount"}
+	forms := map[string]string{"": "help", "--help": "help", "help all": "help --all", "--version": "version", "umount /mail --help": "help umount"}
 	for _, cmd := range allCommands(newApp(io.Discard, io.Discard).VisibleCommands()) {
 		if name := strings.TrimPrefix(cmd.HelpName, "pillarbox "); name != "help" {
 			forms[name+" --help"] = "help " + name
@@ -102,7 +102,7 @@ func TestHelpLeadsToEveryCommand(t *testing.T) {
 		if _, topics, _ := strings.Cut(short, "TOPICS:"); !strings.Contains(topics, group.topic) && !strings.Contains(short, topic) {
 			t.Errorf("the help omits the topic %s", group.topic)
 		}
-		for _, name := range group.commands {
+		for _, name := range slices.Concat(group.commands, commonByTopic[group.topic]) {
 			if row := "\n   " + name + " "; !strings.Contains(topic, row) || !strings.Contains(all, row) {
 				t.Errorf("'help %s' or 'help --all' omits %s", group.topic, name)
 			}
@@ -121,6 +121,8 @@ func TestSuggestions(t *testing.T) {
 		"help pool mig":   `did you mean "migrate"?`,
 		"up --dtaa x":     "unknown flag --dtaa (did you mean --data?)",
 		"--verison":       "did you mean --version?",
+		"recovery":        "run 'pillarbox help recovery'",
+		"trash list":      `did you mean "ls"?`,
 		"up -z":           "unknown flag -z; see",
 		"inotify-helpe":   `unknown command "inotify-helpe"; see`,
 	} {
