@@ -44,7 +44,7 @@ var codes = []section{
 		title: "OSDs",
 		entries: []entry{{
 			code: OSDDown, severity: Warn,
-			advice: "Check the OSD's process, network and disk. Restart or [replace](../guides/recovery.md#replace-an-osd) it.",
+			advice: "Check the OSD's process, network and disk. [Restart](../guides/troubleshooting.md#an-osd-is-down) or [replace](../guides/recovery.md#replace-an-osd) it.",
 		}, {
 			code: OSDFailed, severity: Err,
 			advice: "An OSD refuses requests after a disk error or [database damage](../guides/recovery.md#a-damaged-database). " +
@@ -156,7 +156,7 @@ var codes = []section{
 				"If you have removed the closed directory instead, delete the account's file `.temp.pillarbox-restore.closed`.",
 		}, {
 			code: PGDegraded, severity: Warn,
-			advice: "Replicas are missing or catching up. Avoid restarts, and follow `pillarbox status -w`. If it stalls, look for " +
+			advice: "Replicas are missing or catching up. Do not restart running OSDs, and follow `pillarbox status -w`. If it stalls, look for " +
 				"`noout`, `norecover`, and down or full OSDs.",
 		}, {
 			code: PGMisplaced, severity: Warn,

@@ -102,7 +102,7 @@ func Run(ctx context.Context, opt Options) (_ Result, err error) {
 		return Result{}, err
 	}
 	if opt.leavesOriginalWritable(s) {
-		warning := "the original store can still accept mail, which the restored one will lack; stop any surviving mail hosts"
+		warning := "if the original store still runs, it can accept mail that the restored one will lack; stop any surviving mail hosts"
 		if !opt.takesPool(s) {
 			warning += ", unless this is a drill"
 		}
