@@ -41,11 +41,11 @@ var charts = []chart{
 		{"CephFS, 1 ms", cell{"1 ms", "CephFS, three copies"}},
 		{"Pillarbox, 1 ms", cell{"1 ms", "Pillarbox, three copies"}},
 	}},
-	{"Disk space for real mail", "Bytes per byte of mail", []bar{
-		{"ext4, one copy", cell{"ext4", "Real mail"}},
-		{"Pillarbox, one copy", cell{"One copy", "Real mail"}},
-		{"Pillarbox, three copies", cell{"Three servers", "Real mail"}},
-		{"Pillarbox, cold 4+2", cell{"Cold, 4+2 on six OSDs", "Real mail"}},
+	{"Disk space for small mail", "Bytes per byte of mail", []bar{
+		{"ext4, one copy", cell{"ext4", "Small mail"}},
+		{"Pillarbox, one copy", cell{"One copy", "Small mail"}},
+		{"Pillarbox, three copies", cell{"Three servers", "Small mail"}},
+		{"Pillarbox, cold 4+2", cell{"Cold, 4+2 on six OSDs", "Small mail"}},
 	}},
 }
 
