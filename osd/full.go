@@ -5,10 +5,9 @@ import (
 	"context"
 	"errors"
 
-	"pillarbox/internal/core/mutable"
 	"pillarbox/objstore"
-	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/reserve"
 )
 
 // roomToGrow is nil while the OSD may take what makes it grow. One host's store
@@ -37,32 +36,15 @@ func (o *OSD) makeRoom() error {
 // makeRoomFor is makeRoom, except that a full store still takes what a mail server needs to open
 // a mailbox and to expunge mail.
 func (o *OSD) makeRoomFor(ctx context.Context, pg uint32, c objstore.Change) error {
-	err := o.makeRoom()
-	if errors.Is(err, objstore.NoSpace) && o.mayUseReserve(ctx, pg, c) && o.eng.HasSpareReserve() {
-		return nil
+	full := o.makeRoom()
+	if !errors.Is(full, objstore.NoSpace) || !o.eng.HasSpareReserve() {
+		return full
 	}
-	return err
-}
-
-// mayUseReserve reports whether c creates or writes a lock, an index or another control file.
-// Search indexes are too large for the reserve.
-func (o *OSD) mayUseReserve(ctx context.Context, pg uint32, c objstore.Change) bool {
-	if create, ok := c.(objstore.Create); ok {
-		return isControlName(create.Name)
+	admitted, err := view(o, pg, func(v volume.View) (bool, error) { return reserve.Admits(ctx, v, c) })
+	if admitted || err != nil {
+		return err
 	}
-	if link, ok := c.(objstore.Link); ok {
-		return isControlName(link.Name)
-	}
-	write, ok := c.(objstore.Write)
-	if !ok || !mutable.IsMarked(ctx) {
-		return false
-	}
-	search, err := view(o, pg, func(v volume.View) (bool, error) { return volume.IsSearchIndex(v, write.Ino) })
-	return err != nil || !search // the change itself reports the error
-}
-
-func isControlName(name string) bool {
-	return quota.Exempt(objstore.Create{Name: name, Mode: objstore.ModeRegular})
+	return full
 }
 
 // reclaim returns the space of freed chunks to the disk.
