@@ -12,6 +12,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
+	"pillarbox/internal/core/leader"
 	"pillarbox/internal/core/plural"
 	"pillarbox/objstore"
 )
@@ -66,22 +67,19 @@ func byGroup(m *objstore.Map, ids []objstore.ChunkID) map[uint32][]objstore.Chun
 // leaderQuery is a request that only the leader of a metadata placement group serves.
 type leaderQuery func(p Peer, ctx context.Context, pg uint32, ids []objstore.ChunkID) ([]bool, error)
 
-// queryLeader tries the members of a metadata placement group until one responds.
+// queryLeader asks the leader of a metadata placement group. While the group moves, that can be outside its acting set.
 func queryLeader(ctx context.Context, c Cluster, self int, m *objstore.Map, pg uint32, ids []objstore.ChunkID, query leaderQuery) (response []bool, err error) {
-	err = fmt.Errorf("the group has no OSDs: %w", objstore.Unavailable)
-	for _, osd := range m.Acting(m.Meta(), pg) {
+	_, err = leader.Ask(ctx, m, pg, self, func(osd int) (err error) {
 		peer := c.Local()
 		if osd != self {
 			if peer, err = c.Peer(osd); err != nil {
-				continue
+				return err
 			}
 		}
 		response, err = lookUp(ctx, osd, ids, func(ctx context.Context, ids []objstore.ChunkID) ([]bool, error) { return query(peer, ctx, pg, ids) })
-		if err == nil {
-			return response, nil
-		}
-	}
-	return nil, err
+		return err
+	})
+	return response, err
 }
 
 // queryLeaders asks the metadata leader of each chunk. After an error, the result

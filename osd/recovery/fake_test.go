@@ -39,6 +39,7 @@ type fakeOSD struct {
 	chunks      map[objstore.ChunkID][]byte
 	damaged     map[objstore.ChunkID]bool
 	unreachable bool
+	notLeader   error // from WantedChunks
 	passes      int
 	positions   map[objstore.ChunkID]uint64
 	end         uint64
@@ -186,8 +187,11 @@ func (c *fakeCluster) Leftovers(_ context.Context, _ uint32, ids []objstore.Chun
 	return each(c, ids, func(id objstore.ChunkID) bool { return c.unreferenced[id] }), nil
 }
 
-func (c *fakeCluster) WantedChunks(_ context.Context, _ uint32, ids []objstore.ChunkID) ([]bool, error) {
-	return each(c, ids, func(id objstore.ChunkID) bool { return !c.unreferenced[id] }), nil
+func (o *fakeOSD) WantedChunks(_ context.Context, _ uint32, ids []objstore.ChunkID) ([]bool, error) {
+	if o.notLeader != nil {
+		return nil, o.notLeader
+	}
+	return each(o.fakeCluster, ids, func(id objstore.ChunkID) bool { return !o.unreferenced[id] }), nil
 }
 
 func (c *fakeCluster) Unlinked(uint32) (inodes map[objstore.Ino]bool, err error) {

@@ -3,6 +3,7 @@ package recovery
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,23 @@ func TestSchedule(t *testing.T) {
 		c.changeMap(func(m *objstore.Map) { m.Flags = nil })
 		c.advance(settleDelay)
 		expect("after norecover", 3, 6)
+	})
+}
+
+func TestLeaderOutsideActingSet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 4, nil)
+		members := c.m.Acting(c.m.Meta(), 0)
+		leader := slices.IndexFunc(c.m.OSDs, func(o objstore.OSDInfo) bool { return !slices.Contains(members, o.ID) })
+		for _, osd := range members {
+			c.osds[osd].notLeader = &objstore.LeaderError{Leader: leader}
+		}
+		id, acting, _ := c.chunk(1)
+		holder := acting[slices.IndexFunc(acting, func(osd int) bool { return osd != leader })]
+		c.put(id, body, holder)
+		c.start(c.osds[holder].Run)
+		c.advance(settleDelay)
+		c.expect("while the metadata group moves", id, acting...)
 	})
 }
 
