@@ -35,6 +35,7 @@ type FS struct {
 	wg     sync.WaitGroup     // uploads and prefetches
 
 	mutable mutableFiles
+	noSpace lastRefusal
 	shared  shared
 	forgets atomic.Bool // Forget will be called
 

@@ -194,6 +194,7 @@ func (f *file) commit(ctx context.Context, s snapshot, p objstore.Promise) (uint
 	inline, reserve := true, false
 	for {
 		csize, err := f.tryCommit(ctx, s, p, inline, reserve)
+		f.fs.noSpace.note(err)
 		switch s.csize = csize; {
 		case inline && errors.Is(err, objstore.Invalid):
 			inline = false

@@ -303,6 +303,12 @@ func (h *Handle) Place(ctx context.Context, p []byte, off uint64, o WriteOptions
 	if err := f.dropPrivileges(ctx, o); err != nil {
 		return 0, err
 	}
+	through := f.writesThrough()
+	if through {
+		if err := f.flush(ctx, f.fs.promise()); err != nil {
+			return 0, err
+		}
+	}
 	if err := f.fs.acquireMem(ctx, int64(len(p)), f.fs.opt.memLimit(f.mem.Load()+int64(len(p)))); err != nil {
 		return 0, err
 	}
@@ -310,6 +316,9 @@ func (h *Handle) Place(ctx context.Context, p []byte, off uint64, o WriteOptions
 	f.fs.budget.release(int64(len(p)) - added)
 	if err != nil {
 		return 0, err
+	}
+	if through {
+		return off, f.commitOrUndo(ctx, off, off+uint64(len(p)))
 	}
 	if due {
 		if err := f.flush(ctx, f.fs.promise()); err != nil {

@@ -126,6 +126,7 @@ func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Ha
 	losses, _ := fs.lost(c.Parent.Volume()) // first, because a loss may include this creation
 	r, err := fs.store.Apply(ctx, c, fs.promise())
 	if err != nil {
+		fs.noSpace.note(err)
 		return objstore.Attr{}, nil, err
 	}
 	fs.levels.named.set(r.Attr.Ino, false)

@@ -40,3 +40,33 @@ func TestOnlyIndexesGrowWithoutADataPool(t *testing.T) {
 	}
 	b.store.FailWith(nil)
 }
+
+func TestFullStoreRefusesIndexWritesAtOnce(t *testing.T) {
+	b := newFS(t, Options{})
+	_, index := b.create("dovecot.index.log")
+	defer index.Release()
+	b.write(index, []byte("header"), 0)
+	b.sync(index)
+	b.store.FailWith(func(op string, _ any) error {
+		if op == "Apply" {
+			return objstore.NoSpace
+		}
+		return nil
+	})
+	mail := objstore.Create{Parent: objstore.VolumeRoot(objstore.RootVolume), Name: "m.1", Mode: objstore.ModeRegular}
+	if _, _, err := index.f.fs.Create(b.ctx, mail); !errors.Is(err, objstore.NoSpace) {
+		t.Fatalf("creation of mail: %v, want NoSpace", err)
+	}
+	for _, o := range []WriteOptions{{}, {Append: true}} {
+		if _, err := index.Write(b.ctx, []byte("refused"), 2, o); !errors.Is(err, objstore.NoSpace) {
+			t.Errorf("write with %+v: %v, want NoSpace", o, err)
+		}
+		b.want(index, []byte("header"))
+	}
+	b.store.FailWith(nil)
+	if _, err := index.Write(b.ctx, []byte(" record"), 0, WriteOptions{Append: true}); err != nil {
+		t.Fatal(err)
+	}
+	b.sync(index)
+	b.want(index, []byte("header record"))
+}

@@ -21,21 +21,35 @@ func newSmallCluster(t *testing.T, mountArgs ...string) (*site, string) {
 	return s, disk
 }
 
-// fillDisk makes the store full, and returns the file that takes the space.
-func fillDisk(t *testing.T, s *site, disk string) string {
+// Free space with which a store is full.
+const (
+	withReserve    = 80 << 20
+	withoutReserve = 40 << 20
+)
+
+// fillDisk leaves free bytes on the disk, and returns the file that takes the rest.
+func fillDisk(t *testing.T, s *site, disk string, free int64) string {
 	var st unix.Statfs_t
 	ok(t, "statfs", unix.Statfs(disk, &st))
 	filler := disk + "/filler"
-	must(t, 0, "fallocate", "--length", fmt.Sprint(int64(st.Bavail)*st.Bsize-80<<20), filler) // leaves less than the reserve
+	must(t, 0, "fallocate", "--length", fmt.Sprint(int64(st.Bavail)*st.Bsize-free), filler)
 	harness.Eventually(t, "the store is full", func() bool {
 		return errors.Is(os.WriteFile(s.mail+"/probe", harness.Incompressible(0, 4000), 0o600), unix.ENOSPC)
 	})
 	return filler
 }
 
+func freeDisk(t *testing.T, s *site, filler string) {
+	ok(t, "freeing space", os.Remove(filler))
+	harness.Eventually(t, "the store has space", func() bool {
+		return os.WriteFile(s.mail+"/probe", harness.Incompressible(0, 100_000), 0o600) == nil
+	})
+}
+
 func TestIMAPOnFullStore(t *testing.T) {
 	s := newSmallSite(t, 256<<20)
 	expungesWhileFull(t, s, s.base+"/disk")
+	keepsIndexesWithoutReserve(t, s, s.base+"/disk")
 }
 
 func TestIMAPOnFullCluster(t *testing.T) {
@@ -43,6 +57,7 @@ func TestIMAPOnFullCluster(t *testing.T) {
 	harness.Run(t, "key", "create", "--key-file", keys)
 	s, disk := newSmallCluster(t, "--key-file", keys, "--encrypt")
 	expungesWhileFull(t, s, disk)
+	keepsIndexesWithoutReserve(t, s, disk)
 }
 
 // expungesWhileFull checks that a full store refuses new mail, while users read, flag and expunge theirs.
@@ -58,7 +73,7 @@ func expungesWhileFull(t *testing.T, s *site, disk string) {
 			}
 			ok(t, "LOGOUT", c.Logout().Wait())
 
-			filler := fillDisk(t, s, disk)
+			filler := fillDisk(t, s, disk, withReserve)
 			defer func() { _ = os.Remove(filler) }() // only a failed test still has it
 			c = u.login(t, u.name, nil)
 			selectBox(t, c, "Invoices")
@@ -73,16 +88,35 @@ func expungesWhileFull(t *testing.T, s *site, disk string) {
 				t.Error("the full store accepted a message")
 			}
 
-			ok(t, "freeing space", os.Remove(filler))
-			harness.Eventually(t, "the store has space", func() bool {
-				return os.WriteFile(s.mail+"/probe", harness.Incompressible(0, 100_000), 0o600) == nil
-			})
+			freeDisk(t, s, filler)
 			u.wantTen(t, "Invoices", "freeing space", "Paid")
 			c = u.login(t, u.name, nil)
 			ok(t, "APPEND", appendMessage(c, []byte("Subject: new\r\n\r\n")))
 			if n := selectBox(t, c, "INBOX"); n != 1 {
 				t.Errorf("the inbox has %d messages, want 1", n)
 			}
+		})
+	}
+}
+
+// keepsIndexesWithoutReserve checks that indexes stay intact while they cannot be written.
+func keepsIndexesWithoutReserve(t *testing.T, s *site, disk string) {
+	for _, format := range []string{"maildir", "sdbox", "mdbox"} {
+		t.Run(format+"-no-reserve", func(t *testing.T) {
+			u := newLayoutUser(t, s, "mail_location = "+format+":~/mail")
+			c := u.login(t, u.name, nil)
+			fillFolder(t, c, "Invoices")
+			ok(t, "STORE", storeFlags(c, all(), imap.StoreFlagsAdd, "Paid"))
+
+			filler := fillDisk(t, s, disk, withoutReserve)
+			defer func() { _ = os.Remove(filler) }() // only a failed test still has it
+			harness.Eventually(t, "a command fails", func() bool {
+				_, err := c.Fetch(all(), &imap.FetchOptions{Envelope: true}).Collect()
+				return errors.Join(err, storeFlags(c, all(), imap.StoreFlagsAdd, imap.FlagAnswered), storeFlags(c, all(), imap.StoreFlagsDel, imap.FlagAnswered)) != nil
+			})
+			freeDisk(t, s, filler)
+			u.wantTen(t, "Invoices", "freeing space", "Paid")
+			cleanLog(t, u.log, slow, "Corrupted", "Panic:", "Fatal:", "fcntl(", "close(") // these calls report lost writes
 		})
 	}
 }

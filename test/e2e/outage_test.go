@@ -163,7 +163,7 @@ func TestOutageClusterFull(t *testing.T) {
 func outageDiskFull(t *testing.T, s *site, disk string) {
 	s.stockPostfix = true
 	a := startAgents(t, s)
-	filler := fillDisk(t, s, disk)
+	filler := fillDisk(t, s, disk, withReserve)
 	a.deferUntil(func() { ok(t, "freeing space", os.Remove(filler)) })
 }
 
