@@ -69,7 +69,7 @@ func TestExamplesParse(t *testing.T) {
 }
 
 func TestHelpAndVersionForms(t *testing.T) {
-	forms := map[string]string{"": "help", "--help": "help", "help all": "help --all", "--version": "version", "umount /mail --help": "help umount"}
+	forms := map[string]string{"": "help", "--help": "help", "help all": "help --all", "--help --all": "help --all", "--version": "version", "umount /mail --help": "help umount"}
 	for _, cmd := range allCommands(newApp(io.Discard, io.Discard).VisibleCommands()) {
 		if name := strings.TrimPrefix(cmd.HelpName, "pillarbox "); name != "help" {
 			forms[name+" --help"] = "help " + name

@@ -116,7 +116,8 @@ func onUsageError(c *cli.Context, err error, _ bool) error {
 	if c.Command != nil && c.Command.HelpName != "" {
 		name = c.Command.HelpName
 	}
-	return usageError("%s: %s; see '%s --help'", name, parseError(c, err), name)
+	text := strings.TrimPrefix(name+": "+parseError(c, err), "pillarbox: ") // run adds that
+	return usageError("%s; see '%s --help'", text, name)
 }
 
 // parseError adds a suggestion or the expected type of value to an error of the flag parser.
@@ -145,6 +146,9 @@ func arrange(app *cli.App, args []string) []string {
 	}
 	if len(args) < 2 {
 		return args
+	}
+	if slices.Equal(args[1:], []string{"--help", "--all"}) {
+		return []string{args[0], "help", "--all"}
 	}
 	cmd := app.Command(args[1])
 	if cmd == nil {

@@ -131,7 +131,7 @@ func CheckOSDs(st *Status, cm *objstore.Map, outage time.Duration, balancing boo
 			continue
 		}
 		total, free, database := FullestDevice(r)
-		how := fmt.Sprintf("%s is %.0f %% full", name, 100*(1-float64(free)/float64(total)))
+		how := fmt.Sprintf("%s is %d %% full", name, 100*(total-min(free, total))/total) // 100 only without free space
 		if database {
 			how = "the database device of " + how
 		}
