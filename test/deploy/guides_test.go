@@ -96,7 +96,7 @@ func followBackup(h *host, g, single *guide) {
 }
 
 func followMailRestore(h *host, g *guide) {
-	g.run("Restore one account", "--at 2d", "--at $(sleep 1; date -u +%FT%TZ)") // no backup is older than the test
+	g.run("Extract a copy of an account", "--at 2d", "--at $(sleep 1; date -u +%FT%TZ)") // no backup is older than the test
 	expectMail(h, "/mail/example.org/alice.restored")
 	h.run("rm -r /mail/example.org/alice.restored")
 
@@ -120,7 +120,7 @@ func followStoreRestore(h *host, g *guide) {
 		expectMail(h, "/mail/example.org/alice")
 		h.run("pillarbox umount /mail")
 	}
-	restoreAndMount("Restore a backup", "/srv/from-backup")
+	restoreAndMount("Create a store from a backup", "/srv/from-backup")
 	g.run("Restore from shipped data")
 	restoreAndMount("Restore from shipped data", "/srv/drill")
 	h.run("cd /etc/pillarbox\n" + g.take("Take missing bodies from a backup", "DIR", "/srv/from-both"))

@@ -16,7 +16,7 @@ var codes = []section{
 			advice: "A monitor's files are damaged, and it may not start again. Check the disk. Join a new monitor, then remove this " +
 				"one.",
 			singleNode: "Check the disk. Run a backup before the next restart or reload, and " +
-				"[restore](../guides/restore.md#restore-a-backup) it.",
+				"[restore](../guides/restore.md#create-a-store-from-a-backup) it.",
 		}, {
 			code: MonForgot, severity: Err,
 			advice: "The OSDs have a newer map than a restored monitor. Restart it once with " +
@@ -106,7 +106,7 @@ var codes = []section{
 			advice: "Mail is lost: no OSD has a good copy. The detail lists up to 100 files per OSD. Dovecot's Maildir indexes and " +
 				"caches, whose names begin with `dovecot.index`, hold no mail, so you can delete them.\n\n" +
 				"1. Check disks, cables and controllers, and run `pillarbox scrub`.\n" +
-				"2. [Restore](../guides/restore.md#restore-one-account) each file that is still listed. Without a backup, save " +
+				"2. [Restore](../guides/restore.md#extract-a-copy-of-an-account) each file that is still listed. Without a backup, save " +
 				"its readable parts with `ddrescue`.\n" +
 				"3. Check the restored copy, because a purge cannot be undone. Only then delete the damaged file and " +
 				"[purge it](../guides/operations.md#set-the-trash-retention); under a hold, after `pillarbox hold release-lost`.",
