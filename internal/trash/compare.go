@@ -76,7 +76,7 @@ func (c *Comparison) DamagedMail(ctx context.Context) (damaged []string, _ error
 // ErrNotInSnapshot means that a snapshot lacks the path under any spelling.
 var ErrNotInSnapshot = fmt.Errorf("it did not exist at that time: %w", objstore.NotFound)
 
-// Compare finds the messages of a snapshot that the live account lacks. It reads no bodies.
+// Compare finds the messages of a snapshot that the live account lacks. It reads only the bodies of lookalikes.
 func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
 	t, err := m.readSnapshot(ctx, s)
 	if err != nil {
@@ -90,11 +90,18 @@ func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
 		return !mountpoint.Within(b.Path, c.Path) && !mountpoint.Within(c.Path, b.Path)
 	})
 	live := liveMessages{expected: map[placedName]bool{}, found: map[placedName]string{}, others: map[fingerprint][]*placedName{}}
+	live.renamed = newLookalikes(&Mount{top: m.top, snapshot: s})
 	messages := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool { return !f.isMessage() })
 	for _, f := range messages {
 		live.expected[placeOf(f.path())] = true
+		if c.selects(f) {
+			live.renamed.lookFor(f)
+		}
 	}
 	if err := eachMessage(ctx, s.Path, live.add); err != nil {
+		return nil, err
+	}
+	if err := live.renamed.confirm(ctx); err != nil {
 		return nil, err
 	}
 	for _, f := range messages {
@@ -186,6 +193,7 @@ type liveMessages struct {
 	expected map[placedName]bool           // each other message costs a stat
 	found    map[placedName]string         // the path
 	others   map[fingerprint][]*placedName // those that may be moved
+	renamed  *lookalikes
 }
 
 // eachMessage makes at least two passes over a live account, because a message or a folder can move behind one.
@@ -226,12 +234,19 @@ func (l *liveMessages) add(path string) error {
 		if err := unix.Lstat(path, &st); err != nil {
 			return &fs.PathError{Op: "stat", Path: path, Err: err}
 		}
-		for _, key := range fingerprints(place.name, objstore.Attr{Ino: objstore.Ino(st.Ino), Size: uint64(st.Size), Mtime: st.Mtim.Nano()}) {
-			l.others[key] = append(l.others[key], &place)
+		if err := l.renamed.examine(path, &st, func(original *file) { l.addOther(&place, original.Attr) }); err != nil {
+			return err
 		}
+		l.addOther(&place, objstore.Attr{Ino: objstore.Ino(st.Ino), Size: uint64(st.Size), Mtime: st.Mtim.Nano()})
 	}
 	l.found[place] = path
 	return nil
+}
+
+func (l *liveMessages) addOther(place *placedName, a objstore.Attr) {
+	for _, key := range fingerprints(place.name, a) {
+		l.others[key] = append(l.others[key], place)
+	}
 }
 
 // take returns the live folder of a message that has moved, or "". Each live copy stands for one

@@ -69,7 +69,7 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 	for _, f := range append(kept, emptied...) {
 		var id messageID
 		if f.isMessage() {
-			id = messageID{p.tree.links.identity(f.Name), f.Attr.Size}
+			id = p.maildirID(f)
 		} else if f.isSdboxMessage() {
 			id.name, returned[f] = p.sdboxGUID(ctx, f)
 		}
@@ -153,10 +153,13 @@ func (p *plan) standsFor(c *liveCopy, f *file) bool {
 // liveCopies lists the messages of the account that may be copies of some files, which come newest first.
 func (p *plan) liveCopies(ctx context.Context, files []*file) (map[messageID][]*liveCopy, error) {
 	var oldestSdbox *file
-	names := map[string]bool{}
+	names, renamed := map[string]bool{}, newLookalikes(p.Mount)
 	for _, f := range files {
 		if f.isMessage() {
 			names[p.tree.links.identity(f.Name)] = true
+			if f.path() != p.Path {
+				renamed.lookFor(f)
+			}
 		} else if f.isSdboxMessage() {
 			oldestSdbox = f
 		}
@@ -165,10 +168,9 @@ func (p *plan) liveCopies(ctx context.Context, files []*file) (map[messageID][]*
 		return nil, nil
 	}
 	live, seen := map[messageID][]*liveCopy{}, map[placedName]bool{}
-	return live, eachMessage(ctx, p.tree.top.path, func(path string) (err error) {
+	err := eachMessage(ctx, p.tree.top.path, func(path string) (err error) {
 		place, sdbox := placeOf(path), maildir.IsDboxFile(path)
-		name := p.tree.links.identity(place.name)
-		wanted := names[name]
+		wanted := len(names) > 0
 		if sdbox {
 			place.folder, wanted = filepath.Dir(path), oldestSdbox != nil
 		}
@@ -180,14 +182,26 @@ func (p *plan) liveCopies(ctx context.Context, files []*file) (map[messageID][]*
 			return &os.PathError{Op: "stat", Path: path, Err: err}
 		}
 		var id messageID
-		if !sdbox {
+		found := &liveCopy{folder: place.folder, ino: objstore.Ino(st.Ino), changed: st.Ctim.Nano()}
+		switch name := p.tree.links.identity(place.name); {
+		case !sdbox && names[name]:
 			id = messageID{name, uint64(st.Size)}
-		} else if st.Mode&unix.S_IFMT == unix.S_IFREG && oldestSdbox.mayFollow(st.Ctim.Nano()) {
+		case !sdbox:
+			err = renamed.examine(path, &st, func(f *file) { live[p.maildirID(f)] = append(live[p.maildirID(f)], found) })
+		case st.Mode&unix.S_IFMT == unix.S_IFREG && oldestSdbox.mayFollow(found.changed):
 			id.name, err = p.liveSdboxGUID(path, st.Size)
 		}
 		if seen[place] = err == nil; id.name != "" {
-			live[id] = append(live[id], &liveCopy{folder: place.folder, ino: objstore.Ino(st.Ino), changed: st.Ctim.Nano()})
+			live[id] = append(live[id], found)
 		}
 		return err
 	})
+	if err != nil {
+		return nil, err
+	}
+	return live, renamed.confirm(ctx)
+}
+
+func (p *plan) maildirID(f *file) messageID {
+	return messageID{p.tree.links.identity(f.Name), f.Attr.Size}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapclient"
@@ -76,5 +77,20 @@ func TestGrownSiteRestoresMail(t *testing.T) {
 	restore("restored 2 messages;", s.home(sieveUser)+"/Maildir/"+sieveFolder)
 	g.awaitLoad()
 	g.wantAllMail("after restoring under load")
-	g.wantBackup()
+
+	const movingUser = "grace@example.org" // not in the ledger
+	home := g.addAccount(movingUser)
+	ok(t, "restoring renamed mail", g.servers["s2"].dovecot.session(g.ctx, movingUser, nil, func(c *imapclient.Client) error {
+		ok(t, "CREATE", c.Create("Done", nil).Wait())
+		deliverUnsized(t, home+"/Maildir", 4, time.Now())
+		g.wantBackup()
+		moveRenaming(t, c, g.servers["s2"].home(movingUser)+"/Maildir")
+		expungeAll(t, c, "Done", 4)
+		g.admin("trash", "restore", "--dovecot-conf", s.dovecot.conf, home)
+		restore("restored 0 messages;", home)
+		if inbox, done := selectBox(t, c, "INBOX"), selectBox(t, c, "Done"); inbox != 0 || done != 4 {
+			t.Errorf("INBOX has %d messages and Done has %d, want 0 and 4", inbox, done)
+		}
+		return nil
+	}))
 }

@@ -60,6 +60,12 @@ func UniqueName(name string) string {
 	return unique
 }
 
+// SizeFields returns the end of a message's unique name, such as "S=100,W=103", or "".
+func SizeFields(name string) string {
+	_, fields, _ := strings.Cut(UniqueName(name), ",")
+	return fields
+}
+
 // cutDeliveryTime removes the Unix time and the dot that begin the usual name of a message.
 func cutDeliveryTime(name string) (rest string, ok bool) {
 	seconds, rest, ok := strings.Cut(name, ".")

@@ -79,7 +79,7 @@ func (r *history) compare(ctx context.Context, backups *ship.Backups, m *trash.M
 	}
 	accounts := slices.DeleteFunc(entries, func(e rootEntry) bool { return !e.ino.IsVolumeRoot() })
 	return r.eachEntry(ctx, s, accounts, func(rd *reader, e rootEntry) error {
-		snapshot := &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: filepath.Join(m.Root(), e.path)}
+		snapshot := &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: filepath.Join(m.Root(), e.path), Fetch: rd.fetch}
 		c, err := m.Compare(ctx, snapshot)
 		if err != nil {
 			return err

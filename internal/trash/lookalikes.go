@@ -1,0 +1,117 @@
+package trash
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
+	"pillarbox/objstore"
+)
+
+// lookalikes recognizes the Maildir messages that have neither their name nor their inode any more.
+// A restore changes the inode, and a move by Dovecot can change the name.
+type lookalikes struct {
+	mount    *Mount
+	files    map[sizeAndTime][]*file
+	suspects []suspect
+}
+
+type sizeAndTime struct{ size, mtime int64 }
+
+// suspect is a live message that may be a copy of one of some files.
+type suspect struct {
+	digest    string
+	originals []*file
+	confirmed func(original *file)
+}
+
+func newLookalikes(m *Mount) *lookalikes {
+	return &lookalikes{mount: m, files: map[sizeAndTime][]*file{}}
+}
+
+func (l *lookalikes) lookFor(f *file) {
+	key := sizeAndTime{int64(f.Attr.Size), f.Attr.Mtime}
+	l.files[key] = append(l.files[key], f)
+}
+
+// mayBeRenamedTo excludes the equal messages that a client has uploaded separately, as a migration does
+// for each label. Those have times in whole seconds, and the same size fields in their names.
+func (f *file) mayBeRenamedTo(name string) bool {
+	return f.Attr.Mtime%int64(time.Second) != 0 || maildir.SizeFields(f.Name) != maildir.SizeFields(name)
+}
+
+// examine reads a live message if it has the size and the time of a file. Call it before the message can move.
+func (l *lookalikes) examine(path string, st *unix.Stat_t, confirmed func(original *file)) error {
+	s, name := suspect{confirmed: confirmed}, mailmerge.Identity(filepath.Base(path))
+	for _, f := range l.files[sizeAndTime{st.Size, st.Mtim.Nano()}] {
+		if f.Ino == objstore.Ino(st.Ino) || mailmerge.Identity(f.Name) == name {
+			return nil
+		} else if f.mayBeRenamedTo(name) {
+			s.originals = append(s.originals, f)
+		}
+	}
+	if len(s.originals) == 0 || st.Mode&unix.S_IFMT != unix.S_IFREG {
+		return nil
+	}
+	return l.mount.inDir(filepath.Dir(path), func(dir *os.File) error {
+		live, err := openAt(dir, filepath.Base(path), unix.O_RDONLY, 0)
+		if err != nil {
+			return err
+		}
+		h := sha256.New()
+		if _, err = io.Copy(h, live); err == nil {
+			s.digest = string(h.Sum(nil))
+			l.suspects = append(l.suspects, s)
+		}
+		return errors.Join(err, live.Close())
+	})
+}
+
+// confirm reports each examined message that has the contents of a file.
+func (l *lookalikes) confirm(ctx context.Context) error {
+	digests, err := l.digests(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range l.suspects {
+		if i := slices.IndexFunc(s.originals, func(f *file) bool { return digests[f] == s.digest }); i >= 0 {
+			s.confirmed(s.originals[i])
+		}
+	}
+	return nil
+}
+
+// digests has "" for a damaged file, whose restore reports the damage.
+func (l *lookalikes) digests(ctx context.Context) (map[*file]string, error) {
+	var inodes []objstore.Ino
+	digests := map[*file]string{}
+	for _, s := range l.suspects {
+		for _, f := range s.originals {
+			digests[f], inodes = "", append(inodes, f.Ino)
+		}
+	}
+	if s := l.mount.snapshot; s != nil && len(inodes) > 0 {
+		if err := s.Fetch(ctx, inodes); err != nil {
+			return nil, err
+		}
+	}
+	for f := range digests {
+		h := sha256.New()
+		if err := l.mount.read(ctx, h, f, f.Attr.Size); err == nil {
+			digests[f] = string(h.Sum(nil))
+		} else if !errors.Is(err, objstore.Corrupt) {
+			return nil, fmt.Errorf("compare %q with the live mail: %w", f.path(), err)
+		}
+	}
+	return digests, nil
+}
