@@ -28,6 +28,9 @@ func TestMain(m *testing.M) { os.Exit(harness.Suite(m.Run, "mkfs.ext4")) }
 
 const workers = 6
 
+// maxMessages limits a worker's mailbox, because each round reads all mail and the disk must not fill.
+const maxMessages = 400
+
 // TestKill9 kills the process at random moments under load. Whatever system
 // call had returned must have happened, once and whole; what was under way may
 // have happened or not.
@@ -221,6 +224,9 @@ func (l *load) run(t *testing.T, seed uint64, round int, after time.Duration, de
 			}
 			for i := 0; ; i++ {
 				if err := l.step(w, fmt.Sprintf("%d.%d", round, i), r); err != nil {
+					if errors.Is(err, unix.ENOSPC) {
+						t.Errorf("worker %d stopped before the crash: %v", w, err)
+					}
 					return // the mount is gone
 				}
 			}
@@ -284,7 +290,7 @@ func (l *load) step(w int, name string, r *rand.Rand) error {
 	}
 	m.flagged = true
 	known[name] = m
-	if r.IntN(3) == 0 {
+	if r.IntN(3) == 0 || len(known) > maxMessages {
 		return l.removeOne(w)
 	}
 	return nil
