@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"strings"
 	"testing"
 
 	"pillarbox/test/harness"
@@ -149,6 +150,18 @@ func TestDoctorFindsSharedDisks(t *testing.T) {
 	p.setTable("[backup]\nto = \"/srv/backup\"")
 	p.run(`sed -i '/^.osd.disk1/a db-dir = "/srv/db1"' ` + settingsFile + `
 		pillarbox doctor | grep '/srv/db0 and /srv/db1 hold replicas'; pillarbox doctor | grep 'lost with /srv/db0'`)
+}
+
+func TestDoctorDoesNotBlameMonitorsForAnOSD(t *testing.T) {
+	harness.Long(t)
+	p := bootPatient(t)
+	p.addDisk()
+	p.run("pillarbox setup --force --addr " + p.addAddress() + " --disk /srv/disk0")
+	out := p.run("systemctl stop pillarbox-osd@disk0; sleep 3; ! pillarbox doctor --skip " + p.skip)
+	p.run("systemctl start pillarbox-osd@disk0")
+	if !strings.Contains(out, "OSD_DOWN") || strings.Contains(out, "no monitor is reachable") {
+		t.Errorf("doctor must report the OSD, and no monitor:\n%s", out)
+	}
 }
 
 // addAddress gives a host without a network an address for a cluster.

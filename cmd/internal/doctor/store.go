@@ -108,14 +108,10 @@ func (h *Host) readStores(ctx context.Context) (stores []store) {
 			if err := requireRole(opened, pki.Admin, pki.Mon, pki.Client); err != nil {
 				return err
 			}
-			if s.status, err = opened.Overview(ctx); err != nil || opened.SingleNode() {
+			if err := s.readLayout(ctx, opened); err != nil {
 				return err
 			}
-			cm, err := opened.Map(ctx)
-			if err == nil {
-				s.tier, s.readOnly = cm.Tier, cm.Site.ReadOnly()
-				s.hosts, err = listHosts(ctx, opened)
-			}
+			s.status, err = opened.Overview(ctx) // last, because a mount that waits for an OSD uses up the time
 			return err
 		}); err != nil {
 			s.err = fmt.Errorf("read the store's status: %w", err)
@@ -138,6 +134,18 @@ func (h *Host) readStores(ctx context.Context) (stores []store) {
 		return []store{{err: errors.New("this host has no credentials that may read the store's status; run doctor on a monitor's host too")}}
 	}
 	return stores
+}
+
+func (s *store) readLayout(ctx context.Context, opened *admin.Store) error {
+	if opened.SingleNode() {
+		return nil
+	}
+	cm, err := opened.Map(ctx)
+	if err == nil {
+		s.tier, s.readOnly = cm.Tier, cm.Site.ReadOnly()
+		s.hosts, err = listHosts(ctx, opened)
+	}
+	return err
 }
 
 func listHosts(ctx context.Context, s *admin.Store) (hosts []moncmd.HostInfo, err error) {
