@@ -98,8 +98,10 @@ func parseBackup(c *cli.Context) (opt admin.BackupOptions, _ error) {
 	}
 	if opt.Adopt && opt.To == "" {
 		err = usageError("%s needs --to with --adopt; for the nightly job, run 'pillarbox setup --backup LOCATION --adopt'", c.Command.HelpName)
+	} else if opt.To == "" {
+		err = usageError("%s needs --to; to set up nightly backups, run 'pillarbox setup --backup LOCATION'", c.Command.HelpName)
 	}
-	return opt, cmp.Or(err, needs("to", "key-file")(c))
+	return opt, cmp.Or(err, needs("key-file")(c))
 }
 
 func backUp(c *cli.Context, s *admin.Store, opt admin.BackupOptions) (*adminapi.BackupReport, error) {

@@ -243,7 +243,7 @@ func (f *Found) At(t time.Time) error {
 }
 
 func tooEarly(t, oldest time.Time) error {
-	return fmt.Errorf("cannot restore %s: the earliest time available is %s: %w", t.Format(time.RFC3339), oldest.In(t.Location()).Format(time.RFC3339Nano), objstore.NotFound)
+	return fmt.Errorf("cannot restore %s: %w; the earliest time available is %s", t.Format(time.RFC3339), objstore.NotFound, oldest.In(t.Location()).Format(time.RFC3339Nano))
 }
 
 // generation returns the generation that Read uses. For a time, that is the one that

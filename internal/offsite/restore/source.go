@@ -106,7 +106,7 @@ func (r *driver) warnOfNewer(ctx context.Context, backups *ship.Backups, b *ship
 		if next := times[i+1]; !b.Time.Equal(r.opt.At) && next.Sub(r.opt.At) < time.Minute {
 			r.opt.Log.Warn("the next backup is less than a minute after --at; to use it, give its exact time", "next", next.Format(time.RFC3339Nano))
 		}
-	default:
+	case r.opt.Account == "":
 		r.opt.Log.Warn("the location has newer backups, whose mail this restore lacks; to add it, restore the newest into a new directory and run 'pillarbox rescue'",
 			"newer", len(times)-1-i, "newest", times[len(times)-1].Format(time.RFC3339))
 	}

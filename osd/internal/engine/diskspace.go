@@ -103,7 +103,7 @@ func (f *fullness) check(pending int64, ratios objstore.Ratios) error {
 		return fmt.Errorf("%d bytes free on the disk, %d are kept in reserve: %w", f.avail, f.reserve, objstore.NoSpace)
 	}
 	if ratios.Fullness(f.total, f.avail-f.reserve, "") == objstore.Full {
-		return fmt.Errorf("%d of %d bytes free on the disk, which is full by the map: %w", f.avail, f.total, objstore.NoSpace)
+		return fmt.Errorf("%d of %d bytes free on the disk, which has reached the full ratio: %w", f.avail, f.total, objstore.NoSpace)
 	}
 	return nil
 }
