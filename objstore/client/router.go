@@ -95,9 +95,10 @@ func (c *Client) attempt(ctx context.Context, id int, osd OSD, pg uint32, mode l
 const strangers = 4
 
 // lastLeader is who led a placement group when it was last asked, if that is
-// known and may still be so.
+// known and may still be so. An OSD that is cut off only from the monitors can lead while it is
+// marked down. Asking another OSD first would then reclaim the lease for every request.
 func (c *Client) lastLeader(e *epoch, pg uint32) []int {
-	if id, ok := c.leaders.Load(pg); ok && e.IsUp(id.(int)) {
+	if id, ok := c.leaders.Load(pg); ok && (e.IsUp(id.(int)) || c.peer(id.(int)).silentSince().IsZero()) {
 		return []int{id.(int)}
 	}
 	return nil

@@ -162,6 +162,22 @@ func TestSilentLeader(t *testing.T) {
 	})
 }
 
+func TestLeaderMarkedDownIsRemembered(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, replicated(3, 2))
+		cl := c.client(client.Options{})
+		leader := c.leader[0]
+		c.next(down(leader), cl)
+		mustMkdir(t, cl, root, "a")
+		others := func() int { return c.osds[(leader+1)%3].count("Apply") + c.osds[(leader+2)%3].count("Apply") }
+		before := others()
+		mustMkdir(t, cl, root, "b")
+		if others() != before {
+			t.Error("another OSD was asked before the leader that had just responded")
+		}
+	})
+}
+
 func TestNewEpochEndsThePause(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, replicated(3, 2))

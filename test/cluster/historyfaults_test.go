@@ -33,10 +33,12 @@ func TestHistoriesThroughFailover(t *testing.T) {
 }
 
 // killLeader kills the first OSD of a path's metadata group, which leads it in a healthy cluster.
-func (b *broken) killLeader(path string) string {
+func (b *broken) killLeader(path string) string { return b.killed(b.osds[b.preferredLeader(path)]) }
+
+func (c *cluster) preferredLeader(path string) int {
 	var where struct{ Meta struct{ OSDs []int } }
-	succeeds(b.t, json.Unmarshal([]byte(b.run("where", "--format", "json", path)), &where))
-	return b.killed(b.osds[where.Meta.OSDs[0]])
+	succeeds(c.t, json.Unmarshal([]byte(c.run("where", "--format", "json", path)), &where))
+	return where.Meta.OSDs[0]
 }
 
 // historyMode is how the clients of a history test work.
