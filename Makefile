@@ -35,6 +35,9 @@ SEED      ?= random
 # How many stalls `make stalls` and `make soak` check.
 STALLS ?= 200
 
+# How often `make soak` freezes a mail host of the grown site.
+FREEZES ?= 50
+
 # `make sim` runs SEEDS schedules from SEED on, each REPEAT times.
 SEEDS  ?= $(if $(filter random,$(SEED)),100,1)
 REPEAT ?= 1
@@ -259,7 +262,8 @@ soak: export PILLARBOX_TEST_SEED = $(SEED)
 soak: export PILLARBOX_TEST_SOAK = 1
 soak: runner kubernetes-deps fuzz sim stalls
 	$(RUNNER) -race . $(BUBBLES)
-	$(RUNNER) $(PACKAGES)
+	$(RUNNER) -resume $(PACKAGES)
+	$(RUNNER) -timeout 0 -v -run '^TestGrownSiteFreezes$$' ./test/e2e -- -freezes $(FREEZES)
 	$(RUNNER) -timeout 0 -v -run '^(TestKill9|TestPowerCut|TestDamage)$$' ./test/crash -- -rounds $(ROUNDS) -trials $(TRIALS)
 	$(RUNNER) -timeout 0 -v -run '^(TestFaults|TestHistories)$$' ./test/cluster -- -faults $(FAULTS) -histories $(HISTORIES)
 	$(RUNNER) -timeout 0 -v -run '^(TestTwoHosts|TestTwoHostsThroughFaults)$$' ./test/e2e -- -messages $(LETTERS)

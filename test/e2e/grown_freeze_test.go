@@ -23,7 +23,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-var freezes = flag.Int("freezes", harness.Soak(3, 50), "how often TestGrownSiteFreezes freezes a mail host")
+var freezes = flag.Int("freezes", 3, "how often TestGrownSiteFreezes freezes a mail host")
 
 // indexDamage matches what Dovecot logs when it finds or repairs a damaged index.
 var indexDamage = regexp.MustCompile(`(?im)^.*(corrupt|garbage|fsck|rebuilding|broken file|shrank|indexid).*$`)

@@ -22,14 +22,16 @@ type journal struct {
 // would not describe that commit, or if the tests are to be repeated.
 func resume(ctx context.Context, o Options, root string) (*journal, error) {
 	changes, err := output(ctx, root, "git", "status", "--porcelain")
-	if err != nil || changes != "" || o.Count != 1 || os.Getenv("PILLARBOX_TEST_SEED") != "" {
+	seed := os.Getenv("PILLARBOX_TEST_SEED")
+	repeats := o.Count != 1 || seed != "" && seed != "random"
+	if err != nil || changes != "" || repeats {
 		return nil, err
 	}
 	commit, err := output(ctx, root, "git", "rev-parse", "HEAD")
 	if err != nil {
 		return nil, err
 	}
-	key := fmt.Sprintf("%s %q %t", strings.TrimSpace(commit), append([]string{o.Run, o.Race, o.Bulk}, o.Args...), o.Short)
+	key := fmt.Sprintf("%s %q %t", strings.TrimSpace(commit), append([]string{o.Run, o.Race, o.Bulk, seed, os.Getenv("PILLARBOX_TEST_SOAK")}, o.Args...), o.Short)
 	return openJournal(filepath.Join(root, "bin", "test", "passed"), key)
 }
 
