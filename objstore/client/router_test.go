@@ -182,8 +182,13 @@ func TestNewEpochEndsThePause(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, replicated(3, 2))
 		cl := c.client(client.Options{})
+		leader := c.osds[c.leader[0]]
+		leader.set(hangs) // a leader that responds is used even while it is marked down
 		c.next(down(0, 1, 2), cl)
-		time.AfterFunc(10*time.Second, func() { c.next(up(0, 1, 2), cl) })
+		time.AfterFunc(10*time.Second, func() {
+			leader.set(nil)
+			c.next(up(0, 1, 2), cl)
+		})
 		took(t, 10*time.Second, 10*time.Second, func() { mustMkdir(t, cl, root, "d") })
 	})
 }
