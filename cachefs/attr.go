@@ -36,7 +36,7 @@ func (fs *FS) SetAttr(ctx context.Context, c objstore.SetAttr, dropSetID bool, b
 			return objstore.Attr{}, err
 		}
 	}
-	r, err := fs.store.Apply(ctx, c, fs.promise())
+	r, err := fs.apply(ctx, c, fs.promise())
 	if err != nil {
 		return objstore.Attr{}, err
 	}
@@ -91,7 +91,7 @@ func (f *file) shorten(ctx context.Context, size uint64) error {
 	}
 	for i := len(ends) - 1; i > 0; i-- {
 		c := objstore.SetAttr{Ino: f.ino, Set: objstore.SetSize, Size: ends[i]}
-		if _, err := f.fs.store.Apply(ctx, c, f.fs.promise()); err != nil {
+		if _, err := f.fs.apply(ctx, c, f.fs.promise()); err != nil {
 			return err
 		}
 		f.resized(ends[i])
@@ -160,7 +160,7 @@ func (h *Handle) Allocate(ctx context.Context, off, n uint64, mode AllocMode) er
 		return nil
 	}
 	c := objstore.SetAttr{Ino: f.ino, Set: objstore.SetSize | objstore.SetMtime, Size: off + n, Mtime: now()}
-	if _, err := f.fs.store.Apply(ctx, c, f.fs.promise()); err != nil {
+	if _, err := f.fs.apply(ctx, c, f.fs.promise()); err != nil {
 		return err
 	}
 	f.resized(off + n)
@@ -189,7 +189,7 @@ func (f *file) punch(ctx context.Context, lo, hi uint64) error {
 			}
 		}
 		if len(w.Extents) > 0 {
-			if _, err = f.fs.store.Apply(ctx, w, f.fs.promise()); err == nil {
+			if _, err = f.fs.apply(ctx, w, f.fs.promise()); err == nil {
 				err = f.rewrite(ctx, remnants(list, lo, to), csize)
 			}
 		} else { // a hole may be long

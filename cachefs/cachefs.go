@@ -152,14 +152,14 @@ func (fs *FS) ListXattr(ctx context.Context, ino objstore.Ino) ([]string, error)
 
 // SetXattr sets an extended attribute.
 func (fs *FS) SetXattr(ctx context.Context, c objstore.SetXattr) error {
-	_, err := fs.store.Apply(ctx, c, fs.promise())
+	_, err := fs.apply(ctx, c, fs.promise())
 	fs.noteXattr(c.Ino)
 	return err
 }
 
 // RemoveXattr removes an extended attribute.
 func (fs *FS) RemoveXattr(ctx context.Context, c objstore.RemoveXattr) error {
-	_, err := fs.store.Apply(ctx, c, fs.promise())
+	_, err := fs.apply(ctx, c, fs.promise())
 	return err
 }
 

@@ -135,7 +135,7 @@ func (f *file) commitUploaded(ctx context.Context) error {
 		for _, q := range ps[:n] {
 			w.Extents = append(w.Extents, q.Extent)
 		}
-		r, err := f.fs.store.Apply(ctx, w, f.fs.promise())
+		r, err := f.fs.apply(ctx, w, f.fs.promise())
 		if err != nil {
 			return err
 		}
@@ -143,7 +143,7 @@ func (f *file) commitUploaded(ctx context.Context) error {
 		ps, size = ps[n:], r.Attr.Size
 	}
 	if end := max(csize, missing); size > end {
-		r, err := f.fs.store.Apply(ctx, objstore.SetAttr{Ino: f.ino, Set: objstore.SetSize, Size: end}, f.fs.promise())
+		r, err := f.fs.apply(ctx, objstore.SetAttr{Ino: f.ino, Set: objstore.SetSize, Size: end}, f.fs.promise())
 		if err != nil {
 			return err
 		}
@@ -226,7 +226,7 @@ func (f *file) tryCommit(ctx context.Context, s snapshot, p objstore.Promise, in
 		if pl.pieces = pl.pieces[n:]; len(pl.pieces) > 0 {
 			w.Size, promise = max(csize, w.Extents[n-1].End()), objstore.Ordered
 		}
-		r, err := f.fs.store.Apply(ctx, w, promise)
+		r, err := f.fs.apply(ctx, w, promise)
 		if err != nil {
 			f.layouts = nil
 			return csize, err

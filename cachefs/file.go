@@ -488,7 +488,7 @@ func (f *file) dropPrivileges(ctx context.Context, o WriteOptions) error {
 		return nil
 	}
 	c := objstore.SetAttr{Ino: f.ino, Set: objstore.SetMode, Mode: mode & permBits}
-	_, err = f.fs.store.Apply(ctx, c, f.fs.promise())
+	_, err = f.fs.apply(ctx, c, f.fs.promise())
 	return err
 }
 
@@ -515,7 +515,7 @@ func (c Caller) withoutSetID(a *objstore.Attr) uint32 {
 }
 
 func (fs *FS) dropCapability(ctx context.Context, ino objstore.Ino) error {
-	_, err := fs.store.Apply(ctx, objstore.RemoveXattr{Ino: ino, Name: xattrFilesCaps}, fs.promise())
+	_, err := fs.apply(ctx, objstore.RemoveXattr{Ino: ino, Name: xattrFilesCaps}, fs.promise())
 	if errors.Is(err, objstore.NoAttr) {
 		return nil
 	}

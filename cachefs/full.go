@@ -27,6 +27,13 @@ func (r *lastRefusal) isRecent() bool {
 	return at != nil && time.Since(*at) < fullPeriod
 }
 
+// apply sends a change to the store, and notices if that is full.
+func (fs *FS) apply(ctx context.Context, c objstore.Change, p objstore.Promise) (objstore.Result, error) {
+	r, err := fs.store.Apply(ctx, c, p)
+	fs.noSpace.note(err)
+	return r, err
+}
+
 // writesThrough reports whether each write must be committed before it returns. A mail server
 // handles a failed write to an index, but not one that succeeds and is then lost.
 func (f *file) writesThrough() bool {

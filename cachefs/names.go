@@ -104,7 +104,7 @@ func (fs *FS) withCurrentAttrs(ctx context.Context, read func() ([]objstore.DirE
 // Make creates anything that is not opened with it: a directory, symlink,
 // device, socket, FIFO or file.
 func (fs *FS) Make(ctx context.Context, c objstore.Create) (objstore.Attr, error) {
-	r, err := fs.store.Apply(ctx, c, fs.levels.ofMake())
+	r, err := fs.apply(ctx, c, fs.levels.ofMake())
 	return r.Attr, err
 }
 
@@ -117,6 +117,7 @@ func (fs *FS) MakeAccount(ctx context.Context, c objstore.Create) (objstore.Attr
 		return fs.Make(ctx, c)
 	}
 	r, err := s.MakeAccount(ctx, c, fs.promise())
+	fs.noSpace.note(err)
 	return r.Attr, err
 }
 
@@ -124,9 +125,8 @@ func (fs *FS) MakeAccount(ctx context.Context, c objstore.Create) (objstore.Attr
 // last release, unless linked before.
 func (fs *FS) Create(ctx context.Context, c objstore.Create) (objstore.Attr, *Handle, error) {
 	losses, _ := fs.lost(c.Parent.Volume()) // first, because a loss may include this creation
-	r, err := fs.store.Apply(ctx, c, fs.promise())
+	r, err := fs.apply(ctx, c, fs.promise())
 	if err != nil {
-		fs.noSpace.note(err)
 		return objstore.Attr{}, nil, err
 	}
 	fs.levels.named.set(r.Attr.Ino, false)
@@ -168,7 +168,7 @@ func (fs *FS) Link(ctx context.Context, c objstore.Link) (objstore.Attr, error) 
 	if err != nil {
 		return objstore.Attr{}, err
 	}
-	r, err := fs.store.Apply(ctx, c, p)
+	r, err := fs.apply(ctx, c, p)
 	if err != nil {
 		return objstore.Attr{}, err
 	}
@@ -185,7 +185,7 @@ func (fs *FS) Remove(ctx context.Context, c objstore.Remove) error {
 	if err := fs.order(ctx, c); err != nil {
 		return err
 	}
-	r, err := fs.store.Apply(ctx, c, fs.promise())
+	r, err := fs.apply(ctx, c, fs.promise())
 	fs.orphaned(r.Orphan, r.Attr.Mode)
 	return err
 }
@@ -199,7 +199,7 @@ func (fs *FS) Rename(ctx context.Context, c objstore.Rename) error {
 	if err != nil {
 		return err
 	}
-	r, err := fs.store.Apply(ctx, c, level)
+	r, err := fs.apply(ctx, c, level)
 	if err == nil && !r.Attr.IsDir() {
 		fs.levels.named.set(r.Attr.Ino, true)
 		fs.mutable.note(c.NewName, r.Attr.Ino)

@@ -42,6 +42,26 @@ func TestOnlyIndexesGrowWithoutADataPool(t *testing.T) {
 }
 
 func TestFullStoreRefusesIndexWritesAtOnce(t *testing.T) {
+	ctx, root := t.Context(), objstore.VolumeRoot(objstore.RootVolume)
+	for name, change := range map[string]func(*file) error{
+		"create": func(f *file) error {
+			_, _, err := f.fs.Create(ctx, objstore.Create{Parent: root, Name: "m.1", Mode: objstore.ModeRegular})
+			return err
+		},
+		"mkdir": func(f *file) error {
+			_, err := f.fs.Make(ctx, objstore.Create{Parent: root, Name: "cur", Mode: objstore.ModeDir})
+			return err
+		},
+		"link": func(f *file) error {
+			_, err := f.fs.Link(ctx, objstore.Link{Parent: root, Name: "dovecot.index.log.2", Ino: f.ino})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) { testIndexWritesAfter(t, change) })
+	}
+}
+
+func testIndexWritesAfter(t *testing.T, refused func(index *file) error) {
 	b := newFS(t, Options{})
 	_, index := b.create("dovecot.index.log")
 	defer index.Release()
@@ -53,9 +73,8 @@ func TestFullStoreRefusesIndexWritesAtOnce(t *testing.T) {
 		}
 		return nil
 	})
-	mail := objstore.Create{Parent: objstore.VolumeRoot(objstore.RootVolume), Name: "m.1", Mode: objstore.ModeRegular}
-	if _, _, err := index.f.fs.Create(b.ctx, mail); !errors.Is(err, objstore.NoSpace) {
-		t.Fatalf("creation of mail: %v, want NoSpace", err)
+	if err := refused(index.f); !errors.Is(err, objstore.NoSpace) {
+		t.Fatalf("first change: %v, want NoSpace", err)
 	}
 	for _, o := range []WriteOptions{{}, {Append: true}} {
 		if _, err := index.Write(b.ctx, []byte("refused"), 2, o); !errors.Is(err, objstore.NoSpace) {

@@ -35,7 +35,7 @@ func (fs *FS) Share(ctx context.Context, c objstore.Share) error {
 	}
 	for left := c.Len; ; {
 		c.Len, c.Mtime = min(left, objstore.MaxShare), now()
-		r, err := fs.store.Apply(ctx, c, fs.promise())
+		r, err := fs.apply(ctx, c, fs.promise())
 		if err != nil {
 			return err
 		}
