@@ -20,6 +20,14 @@ var (
 // Identity returns the part of a message's name that neither its flags nor ReturningName change.
 func Identity(name string) string { return restoreMark.ReplaceAllString(maildir.UniqueName(name), "") }
 
+// MayBeRenamed reports whether two files with equal time and contents count as one message that Dovecot has renamed.
+// It excludes the messages that a client has uploaded separately, as a migration does for each label. Those have
+// times in whole seconds, and the same size fields in their names. Only a move or a copy gives a name W= without S=.
+func MayBeRenamed(name, other string, mtime int64) bool {
+	fields := maildir.SizeFields(name)
+	return mtime%int64(time.Second) != 0 || fields != maildir.SizeFields(other) || strings.HasPrefix(fields, "W=")
+}
+
 // ReturningName returns the unique name for a message that has been in this folder before.
 // Part is cur or new. A UID list outside the folder may still name the message, as with
 // Dovecot's CONTROL option. Only a new name then gives it a new UID.

@@ -101,6 +101,7 @@ func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
 	if err := eachMessage(ctx, s.Path, live.add); err != nil {
 		return nil, err
 	}
+	live.renamed.ignore(func(f *file) bool { return live.found[placeOf(f.path())] != "" })
 	if err := live.renamed.confirm(ctx); err != nil {
 		return nil, err
 	}

@@ -3,17 +3,12 @@ package trash
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
 )
@@ -44,37 +39,39 @@ func (l *lookalikes) lookFor(f *file) {
 	l.files[key] = append(l.files[key], f)
 }
 
-// mayBeRenamedTo excludes the equal messages that a client has uploaded separately, as a migration does
-// for each label. Those have times in whole seconds, and the same size fields in their names.
-func (f *file) mayBeRenamedTo(name string) bool {
-	return f.Attr.Mtime%int64(time.Second) != 0 || maildir.SizeFields(f.Name) != maildir.SizeFields(name)
-}
-
 // examine reads a live message if it has the size and the time of a file. Call it before the message can move.
 func (l *lookalikes) examine(path string, st *unix.Stat_t, confirmed func(original *file)) error {
 	s, name := suspect{confirmed: confirmed}, mailmerge.Identity(filepath.Base(path))
 	for _, f := range l.files[sizeAndTime{st.Size, st.Mtim.Nano()}] {
 		if f.Ino == objstore.Ino(st.Ino) || mailmerge.Identity(f.Name) == name {
 			return nil
-		} else if f.mayBeRenamedTo(name) {
+		} else if mailmerge.MayBeRenamed(f.Name, name, f.Attr.Mtime) {
 			s.originals = append(s.originals, f)
 		}
 	}
 	if len(s.originals) == 0 || st.Mode&unix.S_IFMT != unix.S_IFREG {
 		return nil
 	}
-	return l.mount.inDir(filepath.Dir(path), func(dir *os.File) error {
-		live, err := openAt(dir, filepath.Base(path), unix.O_RDONLY, 0)
-		if err != nil {
-			return err
+	h := sha256.New()
+	switch err := l.mount.readLive(h, path, 0, st.Size); {
+	case err == nil:
+		s.digest = string(h.Sum(nil))
+		l.suspects = append(l.suspects, s)
+	case isMissing(err) || isOutage(err):
+		return err
+	default:
+		for _, f := range s.originals {
+			f.compareErr = fmt.Errorf("%q may be the same message; if that file stays unreadable, remove it and repeat the command: %w", path, err)
 		}
-		h := sha256.New()
-		if _, err = io.Copy(h, live); err == nil {
-			s.digest = string(h.Sum(nil))
-			l.suspects = append(l.suspects, s)
-		}
-		return errors.Join(err, live.Close())
-	})
+	}
+	return nil
+}
+
+// ignore excludes files from the comparison, so that they are not read.
+func (l *lookalikes) ignore(found func(*file) bool) {
+	for i, s := range l.suspects {
+		l.suspects[i].originals = slices.DeleteFunc(s.originals, found)
+	}
 }
 
 // confirm reports each examined message that has the contents of a file.
@@ -91,7 +88,7 @@ func (l *lookalikes) confirm(ctx context.Context) error {
 	return nil
 }
 
-// digests has "" for a damaged file, whose restore reports the damage.
+// digests has "" for an unreadable file, and sets its compareErr.
 func (l *lookalikes) digests(ctx context.Context) (map[*file]string, error) {
 	var inodes []objstore.Ino
 	digests := map[*file]string{}
@@ -107,10 +104,13 @@ func (l *lookalikes) digests(ctx context.Context) (map[*file]string, error) {
 	}
 	for f := range digests {
 		h := sha256.New()
-		if err := l.mount.read(ctx, h, f, f.Attr.Size); err == nil {
+		switch err := l.mount.read(ctx, h, f, f.Attr.Size); {
+		case err == nil:
 			digests[f] = string(h.Sum(nil))
-		} else if !errors.Is(err, objstore.Corrupt) {
+		case isOutage(err) || ctx.Err() != nil:
 			return nil, fmt.Errorf("compare %q with the live mail: %w", f.path(), err)
+		default:
+			f.compareErr = err
 		}
 	}
 	return digests, nil

@@ -169,6 +169,18 @@ func (m *Mount) readRange(ctx context.Context, w io.Writer, f *file, off, end ui
 	return nil
 }
 
+// readLive copies at most length bytes of a file of the mount.
+func (m *Mount) readLive(w io.Writer, path string, off, length int64) error {
+	return m.inDir(filepath.Dir(path), func(dir *os.File) error {
+		f, err := openAt(dir, filepath.Base(path), unix.O_RDONLY, 0)
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(w, io.NewSectionReader(f, off, length))
+		return errors.Join(err, f.Close())
+	})
+}
+
 // openDir opens a directory of the mount. It follows no symbolic link, because users
 // can create links to other accounts.
 func (m *Mount) openDir(path string) (*os.File, error) {

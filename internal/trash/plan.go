@@ -79,6 +79,8 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 			r.note(noteMoved)
 		case vacated(f.dir):
 			j.err = unix.EEXIST
+		case f.compareErr != nil:
+			j.err = f.compareErr
 		case r.To.IsSet() && !f.isMessage():
 			j.err = errDboxElsewhere
 		case f.isMessage():

@@ -3,13 +3,7 @@ package trash
 import (
 	"bytes"
 	"context"
-	"errors"
-	"io"
-	"os"
-	"path/filepath"
 	"strings"
-
-	"golang.org/x/sys/unix"
 )
 
 // maxTrailer limits the metadata that is read from the end of an sdbox file.
@@ -33,14 +27,7 @@ func (m *Mount) sdboxGUID(ctx context.Context, f *file) (string, error) {
 }
 
 func (m *Mount) liveSdboxGUID(path string, size int64) (string, error) {
-	var end []byte
-	err := m.inDir(filepath.Dir(path), func(dir *os.File) error {
-		f, err := openAt(dir, filepath.Base(path), unix.O_RDONLY, 0)
-		if err != nil {
-			return err
-		}
-		end, err = io.ReadAll(io.NewSectionReader(f, max(0, size-maxTrailer), maxTrailer))
-		return errors.Join(err, f.Close())
-	})
-	return parseSdboxGUID(end), err
+	var end bytes.Buffer
+	err := m.readLive(&end, path, max(0, size-maxTrailer), maxTrailer)
+	return parseSdboxGUID(end.Bytes()), err
 }

@@ -70,8 +70,9 @@ func (d *directory) isMaildir() bool {
 type file struct {
 	objstore.TrashEntry
 	dir         *directory
-	wentWithDir bool // it was still there when the removal of its directory began
-	bridge      bool // without it, that removal would seem to begin later
+	wentWithDir bool  // it was still there when the removal of its directory began
+	bridge      bool  // without it, that removal would seem to begin later
+	compareErr  error // why it is unknown whether the account has it under another name
 }
 
 func (f *file) path() string { return filepath.Join(f.dir.path, f.Name) }

@@ -68,6 +68,25 @@ func TestMailRenamedByDovecotReturnsOnce(t *testing.T) {
 	}
 }
 
+func TestMailRenamedTwiceReturnsOnce(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "mail_location = maildir:~/mail")
+	c := u.login(t, u.name, nil)
+	ok(t, "CREATE", c.Create("Done", nil).Wait())
+	deliverUnsized(t, u.home+"/mail", 4, time.Unix(1790000000, 0))
+	moveRenaming(t, c, u.home+"/mail")
+	s.backUp(t)
+	selectBox(t, c, "Done")
+	_, err := c.Move(all(), "INBOX").Wait()
+	ok(t, "MOVE", err)
+	expungeAll(t, c, "INBOX", 4)
+	s.restore(t, "restored", "--dovecot-conf", u.conf, u.home)
+	wantOutput(t, false, "files restored", "trash", "restore", "--dovecot-conf", u.conf, u.home)
+	if inbox, done := selectBox(t, c, "INBOX"), selectBox(t, c, "Done"); inbox != 0 || done != 4 {
+		t.Errorf("INBOX has %d messages and Done has %d, want 0 and 4", inbox, done)
+	}
+}
+
 func TestLookalikesDoNotPreventARestore(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
 	for name, c := range map[string]struct{ text, time string }{"different": {"two", "@1790000000.5"}, "uploaded": {"one", "@1790000000"}} {
