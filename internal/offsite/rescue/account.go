@@ -29,6 +29,7 @@ type account struct {
 	removed  bool                   // its name may belong to another person, so target has a new one
 	prepared bool                   // see prepareTarget
 	messages map[string][]*node     // that target and its trash have, by mailmerge.Identity
+	byMtime  map[int64][]*node      // the same messages
 	dirs     map[objstore.Ino]*node // that target has; listed with messages
 
 	missing   []*node          // messages to deliver
@@ -218,61 +219,4 @@ func (a *account) moved(n, top *node) *node {
 		return top
 	}
 	return a.moved(n.parent, top).child(n.name, n.attr)
-}
-
-// hasMessage reports whether the target or its trash has a readable copy of a message.
-// It first replaces the damaged copies in the target's folders.
-func (a *account) hasMessage(ctx context.Context, n *node) (has bool, err error) {
-	if err = a.locate(ctx); err == nil && a.messages == nil {
-		a.dirs = map[objstore.Ino]*node{}
-		a.messages, err = a.listMessages(ctx, a.target, a.dirs)
-	}
-	for _, namesake := range a.messages[mailmerge.Identity(n.name)] {
-		if !isTwin(namesake.attr, n.attr) {
-			continue
-		}
-		damaged, err := a.damagedTwin(ctx, &namesake.attr)
-		if damaged && namesake.parent != nil {
-			damaged, err = false, a.replaceMessage(ctx, n, namesake)
-		}
-		if err != nil {
-			return false, err
-		}
-		if has = has || !damaged; namesake.parent != nil && namesake.attr.Ino != n.attr.Ino {
-			a.copied = append(a.copied, namesake.path())
-		}
-	}
-	return has, err
-}
-
-// listMessages returns the messages of an account in the new primary, by mailmerge.Identity. Those in its trash have no parent.
-// It adds the account's directories to dirs, unless that is nil.
-func (r *rescuer) listMessages(ctx context.Context, account *node, dirs map[objstore.Ino]*node) (map[string][]*node, error) {
-	messages := map[string][]*node{}
-	add := func(n *node) { messages[mailmerge.Identity(n.name)] = append(messages[mailmerge.Identity(n.name)], n) }
-	top, err := r.resolve(ctx, account, false)
-	if objstore.Gone(err) {
-		return messages, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	for n, err := range walk(ctx, r.to, account.parent.child(account.name, objstore.Attr{Ino: top})) {
-		if err != nil {
-			return nil, err
-		}
-		if n.isMessage() {
-			add(n)
-		} else if dirs != nil && n.attr.IsDir() {
-			dirs[n.attr.Ino] = n
-		}
-	}
-	trash, err := r.to.trash(ctx, top.Volume())
-	if err != nil {
-		return nil, err
-	}
-	for _, e := range trash {
-		add(&node{name: e.Name, attr: e.Attr})
-	}
-	return messages, nil
 }
