@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"pillarbox/internal/core/moncmd"
 	"pillarbox/objstore"
 )
 
@@ -24,8 +25,10 @@ func (s *simulation) injectStalls() {
 		mount := in.host.proc.Load().name
 		in.begin("%s for %v", mount, in.length)
 		heal := s.net.Isolate(mount)
+		undo := in.changeLeaders()
 		in.last(mount)
 		heal()
+		undo()
 	}
 	for _, h := range s.hosts {
 		for _, a := range s.model.accounts {
@@ -34,6 +37,17 @@ func (s *simulation) injectStalls() {
 			}
 		}
 	}
+}
+
+// changeLeaders may start a split or a move of groups, which must not make a stall harmful.
+func (in *injection) changeLeaders() (undo func()) {
+	target := moncmd.OSDs{OSDs: []moncmd.OSD{moncmd.OSD(in.node.name)}}
+	if chance(in.rng, 0.25) {
+		in.split()
+	} else if chance(in.rng, 0.5) && administer(in, moncmd.OSDOut, target) {
+		return func() { in.must(command(in.simulation, moncmd.OSDIn, target)) }
+	}
+	return func() {}
 }
 
 // isOutage reports whether the faults of this run may cause an error.

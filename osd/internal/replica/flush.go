@@ -161,6 +161,7 @@ func (f frozenGroup) Written() error {
 			child.campaign = campaignTicks
 		}
 		f.g.mu.RUnlock()
+		child.leaseBound.awaitStalledClients()
 		if err := child.start(); err != nil {
 			return err
 		}

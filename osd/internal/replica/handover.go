@@ -39,6 +39,16 @@ func (g *Group) mustYield(m *objstore.Map) bool {
 	return g.set.stopping.Load() || avoidsLeading(m, g.set.member()) && g.set.ticks.Load() >= g.stays
 }
 
+// preparePlannedChange reports whether a leader change that can wait may begin. The next
+// leader would start the wait for an absent client again. Called with mu held.
+func (g *Group) preparePlannedChange() bool {
+	if g.clients.AwaitsReclaim() {
+		return false
+	}
+	g.leaseBound.awaitStalledClients()
+	return true
+}
+
 // avoidsLeading reports whether a member leads only if no other can.
 func avoidsLeading(m *objstore.Map, member uint64) bool {
 	o := m.OSD(osdID(member))

@@ -17,10 +17,11 @@ import (
 // One member of that majority votes for the next leader, and tells it when those leases end.
 //
 // Both facts travel at the end of a message's context, which has 0 or 8 bytes of Raft's own.
-// Every release echoes the context of a heartbeat, and ignores that of the other two messages:
+// Every release echoes the context of a heartbeat, and ignores that of the other messages:
 //
 //	heartbeat     the time of sending (8 bytes), and the lease bound
 //	append, vote  the lease bound
+//	handover      the lease bound, or nothing before release 0.6
 //
 // The lease bound is one byte: the ticks until all short leases that the sender knows of have ended.
 
@@ -55,6 +56,10 @@ func (b *leaseBound) extend(d time.Duration) {
 	}
 }
 
+// awaitStalledClients makes the next leader give silent clients the full time to reclaim. A planned
+// change needs that, because a stall that has only just begun is not visible yet.
+func (b *leaseBound) awaitStalledClients() { b.extend(objstore.LeaseTime) }
+
 // annotate extends the context of a message before it is sent.
 func (b *leaseBound) annotate(m *raftpb.Message) {
 	kind, least := m.GetType(), coherence.ShortLease
@@ -73,13 +78,13 @@ func (b *leaseBound) annotate(m *raftpb.Message) {
 }
 
 func carriesBound(kind raftpb.MessageType) bool {
-	return kind == raftpb.MsgHeartbeat || kind == raftpb.MsgApp || kind == raftpb.MsgVoteResp
+	return kind == raftpb.MsgHeartbeat || kind == raftpb.MsgApp || kind == raftpb.MsgVoteResp || kind == raftpb.MsgTimeoutNow
 }
 
 // receive takes the lease bound from a message.
 func (b *leaseBound) receive(m *raftpb.Message) {
 	switch c := m.GetContext(); {
-	case !carriesBound(m.GetType()):
+	case !carriesBound(m.GetType()), m.GetType() == raftpb.MsgTimeoutNow && len(c) == 0:
 	case len(c)%timestampSize != boundSize:
 		b.extend(unknownBound)
 	case c[len(c)-1] > 0: // an end in the past tells how long the group had no leader

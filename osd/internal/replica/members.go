@@ -418,8 +418,7 @@ func (g *Group) reconfigure(m *objstore.Map) {
 		}
 	}
 	if len(cc.Changes) == 0 {
-		// The next leader would start the wait for an absent client again.
-		if g.set.ticks.Load() >= g.stays && !g.clients.AwaitsReclaim() {
+		if g.set.ticks.Load() >= g.stays && g.nextLeader(m, want) != 0 && g.preparePlannedChange() {
 			g.handOver(m, want)
 		}
 		return
@@ -427,6 +426,9 @@ func (g *Group) reconfigure(m *objstore.Map) {
 	if !slices.Contains(want, g.set.member()) && slices.ContainsFunc(cc.Changes, func(c *raftpb.ConfChangeSingle) bool {
 		return c.GetType() == raftpb.ConfChangeRemoveNode && c.GetNodeId() == g.set.member()
 	}) {
+		if !g.preparePlannedChange() {
+			return
+		}
 		// The leader leaves last. If possible, a remaining voter makes the change. One that
 		// avoids leading would hand the group straight back.
 		if g.handOver(m, slices.DeleteFunc(slices.Clone(want), func(id uint64) bool { return !slices.Contains(voters, id) || avoidsLeading(m, id) })) {

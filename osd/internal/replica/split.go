@@ -126,6 +126,7 @@ func (g *Group) splitIfDue(m *objstore.Map) error {
 	if err != nil {
 		return err
 	}
+	g.leaseBound.awaitStalledClients()
 	g.stopServing()
 	g.barrier = index // noteLeads resumes once the entry is committed
 	g.set.kickSync()
