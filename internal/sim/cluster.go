@@ -135,6 +135,13 @@ func (s *simulation) healthyExcept(allowed func(mon.HealthCheck) bool) error {
 		case "POOL_TOO_FEW_PGS", "TRASH_EVICTED", "OSD_DATABASE_REPLACED": // by the configuration, a full disk and damage
 		case "FAILOVER_NOT_READY": // by the single monitor
 		case "STANDBY_BEHIND": // by the faults of the second site
+		case "PG_DEGRADED":
+			for _, o := range st.OSDs {
+				if r := o.Report; r != nil && r.Degraded > 0 {
+					c.Detail = append(c.Detail, fmt.Sprintf("osd.%d in epoch %d of %d: %+v", o.ID, r.Epoch, st.Epoch, r.Quorums))
+				}
+			}
+			fallthrough
 		default:
 			return fmt.Errorf("%s: %s: %s", c.Code, c.Summary, strings.Join(c.Detail, "; "))
 		}

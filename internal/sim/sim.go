@@ -179,7 +179,7 @@ func (s *simulation) await(what string, every time.Duration, try func() error) {
 		}
 		s.trace.add(opEvent, "%s: %v", what, err)
 		if time.Now().After(end) {
-			s.fail("", "%s: still failing after %v: %v", what, patience, err)
+			s.hang(fmt.Sprintf("%s: still failing after %v: %v", what, patience, err))
 		}
 	}
 }
