@@ -221,8 +221,8 @@ func (c *Conns) PullGroup(ctx context.Context, from int, pg uint32, take func(os
 // Retry ends the wait before the next attempt to connect to an OSD.
 func (c *Conns) Retry(id int) {
 	if conn := (*c.conns.Load())[id]; conn != nil {
-		conn.short.ResetConnectBackoff()
-		conn.bulk.ResetConnectBackoff()
+		conn.short.retry()
+		conn.bulk.retry()
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
@@ -93,6 +94,14 @@ func (l *link) dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	l.dialed(err)
 	return c, err
+}
+
+// retry ends the wait after a failed attempt to connect. It leaves other links alone, because
+// ResetConnectBackoff reads a map without its lock, and a link that stops being idle writes that map.
+func (l *link) retry() {
+	if l.GetState() == connectivity.TransientFailure {
+		l.ResetConnectBackoff()
+	}
 }
 
 // sever ends the connection there is, so that a new one is made. gRPC itself
