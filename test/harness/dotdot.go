@@ -18,15 +18,18 @@ func DotDot(t testing.TB, dir string) uint64 {
 	}
 	defer unix.Close(fd)
 	buf := make([]byte, 4096)
-	n, err := unix.Getdents(fd, buf)
-	if err != nil {
-		t.Fatalf("getdents %s: %v", dir, err)
-	}
-	for b := buf[:n]; len(b) > 0; b = b[binary.NativeEndian.Uint16(b[16:]):] {
-		if bytes.HasPrefix(b[19:], []byte("..\x00")) {
-			return binary.NativeEndian.Uint64(b)
+	for { // a pending signal ends getdents after its first entry
+		n, err := unix.Getdents(fd, buf)
+		if err != nil {
+			t.Fatalf("getdents %s: %v", dir, err)
+		}
+		if n == 0 {
+			t.Fatalf("%s lists no ..", dir)
+		}
+		for b := buf[:n]; len(b) > 0; b = b[binary.NativeEndian.Uint16(b[16:]):] {
+			if bytes.HasPrefix(b[19:], []byte("..\x00")) {
+				return binary.NativeEndian.Uint64(b)
+			}
 		}
 	}
-	t.Fatalf("%s lists no ..", dir)
-	return 0
 }
