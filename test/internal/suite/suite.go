@@ -57,9 +57,6 @@ const minPace = 50 * time.Millisecond
 const raceEnv = "GORACE=atexit_sleep_ms=0"
 
 // Run runs the tests and reports each result from the calling goroutine.
-//
-// One test per CPU always runs. Further tests start only while there is idle CPU
-// time, so a slow or busy machine runs fewer at once.
 func Run(ctx context.Context, o Options, report func(Result)) (err error) {
 	root, err := harness.Root()
 	if err != nil {
@@ -92,19 +89,23 @@ func Run(ctx context.Context, o Options, report func(Result)) (err error) {
 	tick := time.NewTicker(max(o.Pace, minPace))
 	defer tick.Stop()
 	var cpu idleMeter
-	results, running, spare := make(chan Result), 0, false
+	results, spare := make(chan Result), false
+	s := schedule{queue: queue, cpus: runtime.NumCPU(), jobs: max(o.Jobs, 1)}
 	for {
-		for len(queue) > 0 && ctx.Err() == nil && running < max(o.Jobs, 1) && (spare || running < runtime.NumCPU()) {
-			t := queue[0]
-			queue, running, spare = queue[1:], running+1, false
+		for ctx.Err() == nil {
+			t, ok := s.start(spare)
+			if !ok {
+				break
+			}
+			spare = false
 			go func() { results <- t.run(ctx, o, program) }()
 		}
-		if running == 0 {
+		if s.running == 0 {
 			return context.Cause(ctx)
 		}
 		select {
 		case r := <-results:
-			running--
+			s.finish(r.Name)
 			spare = r.Wall < 300*time.Millisecond // a trivial test passes its slot on
 			if ctx.Err() == nil {
 				passed.add(r)
