@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"pillarbox/objstore/pool"
+	"pillarbox/objstore/pool/layer"
 	"pillarbox/objstore/pool/pooltest"
 	"pillarbox/objstore/pool/s3pool"
 	"pillarbox/test/harness"
@@ -43,7 +44,7 @@ func TestDriverOnS3Servers(t *testing.T) {
 			if path.Base(t.Name()) == "Garage" {
 				return withoutCreate{s}
 			}
-			return s
+			return layer.Retry(s) // MinIO drops the connection after it refuses a conditional upload
 		}
 		server.Kill()
 		server.Start()
