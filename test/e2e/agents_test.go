@@ -26,6 +26,8 @@ type agents struct {
 	mail    []mailset.Message // one for before the outage, one for during it
 }
 
+var agentAccounts = []string{"local.test/pbalice", "example.org/virtual", "example.org/exim", "example.org/lmtp", "example.org/lda", "example.org/maildrop"}
+
 // startAgents starts the servers and delivers a first message with each agent.
 func startAgents(t *testing.T, s *site) *agents {
 	for _, user := range []string{"virtual", "exim", "lmtp", "lda", "maildrop"} {
@@ -89,7 +91,7 @@ func (a *agents) deliver(i int) {
 			t.Errorf("%s: %v", agent, err)
 		}
 	})
-	for _, account := range []string{"local.test/pbalice", "example.org/virtual", "example.org/exim", "example.org/lmtp", "example.org/lda", "example.org/maildrop"} {
+	for _, account := range agentAccounts {
 		stored := must(t, 0, "find", a.site.mail+"/"+account+"/Maildir/new", "-type", "f", "-exec", "cat", "{}", "+")
 		for _, m := range a.mail[:i+1] {
 			_, body, _ := strings.Cut(string(m.Raw), "\n\n")

@@ -33,10 +33,14 @@ func fillDisk(t *testing.T, s *site, disk string, free int64) string {
 	ok(t, "statfs", unix.Statfs(disk, &st))
 	filler := disk + "/filler"
 	must(t, 0, "fallocate", "--length", fmt.Sprint(int64(st.Bavail)*st.Bsize-free), filler)
-	harness.Eventually(t, "the store is full", func() bool {
-		return errors.Is(os.WriteFile(s.mail+"/probe", harness.Incompressible(0, 4000), 0o600), unix.ENOSPC)
-	})
+	awaitNoSpace(t, s.mail)
 	return filler
+}
+
+func awaitNoSpace(t *testing.T, dir string) {
+	harness.Eventually(t, dir+" is full", func() bool {
+		return errors.Is(os.WriteFile(dir+"/probe", harness.Incompressible(0, 4000), 0o600), unix.ENOSPC)
+	})
 }
 
 func freeDisk(t *testing.T, s *site, filler string) {

@@ -164,6 +164,9 @@ func outageDiskFull(t *testing.T, s *site, disk string) {
 	s.stockPostfix = true
 	a := startAgents(t, s)
 	filler := fillDisk(t, s, disk, withReserve)
+	for _, account := range agentAccounts { // a delegated account stores one more batch in the reserve
+		awaitNoSpace(t, s.mail+"/"+account)
+	}
 	a.deferUntil(func() { ok(t, "freeing space", os.Remove(filler)) })
 }
 
