@@ -41,7 +41,7 @@ func (r *restarting) lookupAboveAccounts(in *fuse.InHeader, at restart.Name, out
 	if _, known := r.stalledAccounts.LoadOrStore(at, struct{}{}); !known {
 		time.AfterFunc(saturatedFor, func() { r.stalledAccounts.Delete(at) })
 	}
-	return r.restartLookup(thread, at)
+	return r.restartLookup(thread, at, limit)
 }
 
 // isAccount reports whether a name is an account. It does not ask the account's placement group.

@@ -12,9 +12,10 @@ import (
 
 // lockMeter measures for how long requests hold the kernel locks that accounts share.
 type lockMeter struct {
-	rename   sharedLock // the mount's lock
-	parent   sharedLock // the locks of directories in the root volume
-	restarts atomic.Uint64
+	rename sharedLock // the mount's lock
+	parent sharedLock // the locks of directories in the root volume
+
+	stalled, yielded atomic.Uint64 // restarts; see Stats
 
 	// A change looks up its names under the lock. Threads share these slots, and a collision
 	// loses a measurement.
@@ -79,6 +80,15 @@ func (m *lockMeter) lockOf(k restart.Key) *sharedLock {
 		return &m.parent
 	}
 	return nil
+}
+
+// restarted counts a call that has restarted at a time limit.
+func (m *lockMeter) restarted(limit time.Duration) {
+	if limit < stallLimit {
+		m.yielded.Add(1)
+	} else {
+		m.stalled.Add(1)
+	}
 }
 
 // lookedUp records a lookup that ends now.

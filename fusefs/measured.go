@@ -9,6 +9,7 @@ import (
 
 // measured is a raw whose requests are counted. Each method notes the time, calls
 // raw's, and counts it with its answer; Forget, ReleaseDir and Init go past it.
+// The type restarting counts the changes of names, including their waits.
 type measured struct{ *raw }
 
 var _ fuse.RawFileSystem = measured{}
@@ -28,49 +29,9 @@ func (m measured) SetAttr(c <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	return m.meter.done(opSetAttr, &in.InHeader, time.Now(), m.raw.SetAttr(c, in, out))
 }
 
-// Mknod implements fuse.RawFileSystem.
-func (m measured) Mknod(c <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
-	return m.meter.done(opMknod, &in.InHeader, time.Now(), m.raw.Mknod(c, in, name, out))
-}
-
-// Mkdir implements fuse.RawFileSystem.
-func (m measured) Mkdir(c <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
-	return m.meter.done(opMkdir, &in.InHeader, time.Now(), m.raw.Mkdir(c, in, name, out))
-}
-
-// Symlink implements fuse.RawFileSystem.
-func (m measured) Symlink(c <-chan struct{}, in *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
-	return m.meter.done(opSymlink, in, time.Now(), m.raw.Symlink(c, in, target, name, out))
-}
-
-// Link implements fuse.RawFileSystem.
-func (m measured) Link(c <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
-	return m.meter.done(opLink, &in.InHeader, time.Now(), m.raw.Link(c, in, name, out))
-}
-
-// Unlink implements fuse.RawFileSystem.
-func (m measured) Unlink(c <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	return m.meter.done(opUnlink, in, time.Now(), m.raw.Unlink(c, in, name))
-}
-
-// Rmdir implements fuse.RawFileSystem.
-func (m measured) Rmdir(c <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	return m.meter.done(opRmdir, in, time.Now(), m.raw.Rmdir(c, in, name))
-}
-
-// Rename implements fuse.RawFileSystem.
-func (m measured) Rename(c <-chan struct{}, in *fuse.RenameIn, oldName, newName string) fuse.Status {
-	return m.meter.done(opRename, &in.InHeader, time.Now(), m.raw.Rename(c, in, oldName, newName))
-}
-
 // Open implements fuse.RawFileSystem.
 func (m measured) Open(c <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	return m.meter.done(opOpen, &in.InHeader, time.Now(), m.raw.Open(c, in, out))
-}
-
-// Create implements fuse.RawFileSystem.
-func (m measured) Create(c <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	return m.meter.done(opCreate, &in.InHeader, time.Now(), m.raw.Create(c, in, name, out))
 }
 
 // Tmpfile implements fuse.RawFileSystem.

@@ -175,6 +175,9 @@ type Stats struct {
 	RenameLock Times  `json:"rename_lock"` // for which renames between directories held the mount's lock
 	ParentLock Times  `json:"parent_lock"` // for which changes held the lock of a directory above the accounts
 	Restarts   uint64 `json:"restarts"`    // system calls that were restarted to wait outside a lock
+	// StalledRestarts are the restarts of slow calls. The other calls yielded a lock that was
+	// saturated, or that the move of a directory needed.
+	StalledRestarts uint64 `json:"stalled_restarts"`
 }
 
 // Stats tells what the mount was asked so far. What the kernel answers from its
@@ -183,7 +186,8 @@ func (m *Mounted) Stats() Stats {
 	me := &m.raw.meter
 	s := Stats{Ops: map[string]Times{}, ReadBytes: me.read.Load(), WrittenBytes: me.written.Load()}
 	locks := &m.raw.lockMeter
-	s.RenameLock, s.ParentLock, s.Restarts = locks.rename.times(), locks.parent.times(), locks.restarts.Load()
+	s.RenameLock, s.ParentLock, s.StalledRestarts = locks.rename.times(), locks.parent.times(), locks.stalled.Load()
+	s.Restarts = s.StalledRestarts + locks.yielded.Load()
 	for i := range me.ops {
 		if t := me.ops[i].times(); t.Count > 0 {
 			s.Ops[opNames[i]] = t

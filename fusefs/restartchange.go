@@ -35,7 +35,7 @@ func (r *restarting) change(in *fuse.InHeader, ch restart.Change) (restart.Resul
 	res, outcome := r.restarts.Run(in.Pid, ch)
 	switch {
 	case outcome == restart.Detached:
-		r.lockMeter.restarts.Add(1)
+		r.lockMeter.restarted(ch.Limit)
 	case res.Status == restart.Stale:
 		r.restarts.Stale(in.Pid)
 	default:
@@ -45,9 +45,10 @@ func (r *restarting) change(in *fuse.InHeader, ch restart.Change) (restart.Resul
 }
 
 // create runs a change that makes a name, and fills in its entry.
-func (r *restarting) create(in *fuse.InHeader, name string, execute func(*fuse.CreateOut) fuse.Status, abandon func(restart.Result)) restart.Result {
+func (r *restarting) create(o op, in *fuse.InHeader, name string, execute func(*fuse.CreateOut) fuse.Status, abandon func(restart.Result)) restart.Result {
+	began := time.Now()
 	res, outcome := r.change(in, restart.Change{Key: keyOf(in, name), Abandon: abandon, Execute: func() (res restart.Result) {
-		res.Status = execute(&res.Out)
+		res.Status = r.meter.done(o, in, began, execute(&res.Out))
 		return res
 	}})
 	if outcome == restart.Repeated && res.Status.Ok() {
@@ -73,8 +74,8 @@ func (r *restarting) refresh(in *fuse.InHeader, out *fuse.EntryOut) {
 // read returns the function that looks up the names of a change. It sets isFile if the first one
 // is no directory.
 func (r *restarting) read(o op, in *fuse.InHeader, k restart.Key, isFile *atomic.Bool) func() (restart.Entries, fuse.Status) {
+	began := time.Now()
 	return func() (before restart.Entries, _ fuse.Status) {
-		began := time.Now()
 		for i, n := range k.Changed() {
 			switch a, err := r.fs.Lookup(r.ctx, objstore.Ino(n.Dir), n.Name); {
 			case err == nil:
@@ -92,9 +93,10 @@ func (r *restarting) read(o op, in *fuse.InHeader, k restart.Key, isFile *atomic
 // remove runs a change that takes away its first name.
 func (r *restarting) remove(o op, in *fuse.InHeader, k restart.Key, execute func() fuse.Status) fuse.Status {
 	var isFile atomic.Bool
+	began := time.Now()
 	res, outcome := r.change(in, restart.Change{
 		Key: k, Read: r.read(o, in, k, &isFile),
-		Execute: func() restart.Result { return restart.Result{Status: execute()} },
+		Execute: func() restart.Result { return restart.Result{Status: r.meter.done(o, in, began, execute())} },
 	})
 	to := k.Names[1]
 	if outcome == restart.Detached && o == opRename && isFile.Load() && r.cache.HasDelegatedNames(objstore.Ino(to.Dir).Volume()) {
@@ -112,24 +114,24 @@ func (r *restarting) Rename(_ <-chan struct{}, request *fuse.RenameIn, oldName, 
 	if !r.exempt() && in.Flags&unix.RENAME_EXCHANGE != 0 {
 		r.restarts.Stale(in.Pid) // it may move two directories, and the table tracks only one
 	}
-	return r.remove(opRename, &in.InHeader, k, func() fuse.Status { return r.measured.Rename(nil, &in, oldName, newName) })
+	return r.remove(opRename, &in.InHeader, k, func() fuse.Status { return r.raw.Rename(nil, &in, oldName, newName) })
 }
 
 // Unlink implements fuse.RawFileSystem.
 func (r *restarting) Unlink(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
 	in := *request
-	return r.remove(opUnlink, &in, keyOf(&in, name), func() fuse.Status { return r.measured.Unlink(nil, &in, name) })
+	return r.remove(opUnlink, &in, keyOf(&in, name), func() fuse.Status { return r.raw.Unlink(nil, &in, name) })
 }
 
 // Rmdir implements fuse.RawFileSystem.
 func (r *restarting) Rmdir(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
 	in := *request
-	return r.remove(opRmdir, &in, keyOf(&in, name), func() fuse.Status { return r.measured.Rmdir(nil, &in, name) })
+	return r.remove(opRmdir, &in, keyOf(&in, name), func() fuse.Status { return r.raw.Rmdir(nil, &in, name) })
 }
 
 // createEntry is create for a change that opens no file.
-func (r *restarting) createEntry(in *fuse.InHeader, name string, out *fuse.EntryOut, execute func(*fuse.EntryOut) fuse.Status) fuse.Status {
-	res := r.create(in, name, func(out *fuse.CreateOut) fuse.Status { return execute(&out.EntryOut) }, nil)
+func (r *restarting) createEntry(o op, in *fuse.InHeader, name string, out *fuse.EntryOut, execute func(*fuse.EntryOut) fuse.Status) fuse.Status {
+	res := r.create(o, in, name, func(out *fuse.CreateOut) fuse.Status { return execute(&out.EntryOut) }, nil)
 	*out = res.Out.EntryOut
 	return res.Status
 }
@@ -137,32 +139,32 @@ func (r *restarting) createEntry(in *fuse.InHeader, name string, out *fuse.Entry
 // Mkdir implements fuse.RawFileSystem.
 func (r *restarting) Mkdir(_ <-chan struct{}, request *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
 	in := *request
-	return r.createEntry(&in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Mkdir(nil, &in, name, out) })
+	return r.createEntry(opMkdir, &in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.raw.Mkdir(nil, &in, name, out) })
 }
 
 // Mknod implements fuse.RawFileSystem.
 func (r *restarting) Mknod(_ <-chan struct{}, request *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
 	in := *request
-	return r.createEntry(&in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Mknod(nil, &in, name, out) })
+	return r.createEntry(opMknod, &in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.raw.Mknod(nil, &in, name, out) })
 }
 
 // Symlink implements fuse.RawFileSystem.
 func (r *restarting) Symlink(_ <-chan struct{}, request *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
 	in := *request
-	return r.createEntry(&in, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Symlink(nil, &in, target, name, out) })
+	return r.createEntry(opSymlink, &in, name, out, func(out *fuse.EntryOut) fuse.Status { return r.raw.Symlink(nil, &in, target, name, out) })
 }
 
 // Link implements fuse.RawFileSystem.
 func (r *restarting) Link(_ <-chan struct{}, request *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	in := *request
-	return r.createEntry(&in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.measured.Link(nil, &in, name, out) })
+	return r.createEntry(opLink, &in.InHeader, name, out, func(out *fuse.EntryOut) fuse.Status { return r.raw.Link(nil, &in, name, out) })
 }
 
 // Create implements fuse.RawFileSystem.
 func (r *restarting) Create(_ <-chan struct{}, request *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	in := *request
-	res := r.create(&in.InHeader, name,
-		func(out *fuse.CreateOut) fuse.Status { return r.measured.Create(nil, &in, name, out) },
+	res := r.create(opCreate, &in.InHeader, name,
+		func(out *fuse.CreateOut) fuse.Status { return r.raw.Create(nil, &in, name, out) },
 		func(res restart.Result) {
 			r.raw.Release(nil, &fuse.ReleaseIn{InHeader: fuse.InHeader{NodeId: res.Out.NodeId}, Fh: res.Out.Fh, Flags: in.Flags})
 		})

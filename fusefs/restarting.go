@@ -105,23 +105,23 @@ func (r *restarting) Lookup(c <-chan struct{}, in *fuse.InHeader, name string, o
 func (r *restarting) lookupInAccount(in *fuse.InHeader, at restart.Name, out *fuse.EntryOut) fuse.Status {
 	began, dir := time.Now(), objstore.Ino(at.Dir)
 	defer r.hold(at.Dir, stallLimit)()
-	ctx := r.ctx
+	ctx, limit := r.ctx, r.lockMeter.rename.lookupLimit(began)
 	// The kernel would unlink a directory from its tree, and the lookup of a lock file may remove it.
 	if !r.cluster.HasDirName(dir, at.Name) && !maildir.IsLockName(at.Name) {
 		var end func()
-		ctx, end = r.restarts.BeginLookup(ctx, in.Pid, r.lockMeter.rename.lookupLimit(began))
+		ctx, end = r.restarts.BeginLookup(ctx, in.Pid, limit)
 		defer end()
 	}
 	if st := r.meter.done(opLookup, in, began, r.lookup(ctx, in, at.Name, out)); st != fuse.EINTR {
 		return st
 	}
 	r.lockMeter.rename.held(began)
-	return r.restartLookup(in.Pid, at)
+	return r.restartLookup(in.Pid, at, limit)
 }
 
 // restartLookup restarts a system call, which then waits for the name outside the kernel's locks.
-func (r *restarting) restartLookup(thread uint32, at restart.Name) fuse.Status {
-	r.lockMeter.restarts.Add(1)
+func (r *restarting) restartLookup(thread uint32, at restart.Name, limit time.Duration) fuse.Status {
+	r.lockMeter.restarted(limit)
 	return r.restarts.RestartLookup(thread, at, func() {
 		_, _ = r.fs.Lookup(r.ctx, objstore.Ino(at.Dir), at.Name) // the next LOOKUP reports the result
 	})
@@ -197,7 +197,7 @@ func (r *restarting) awaitMove(thread uint32, at restart.Name) fuse.Status {
 		ctx, cancel := context.WithDeadline(r.ctx, replayed)
 		defer cancel()
 		if r.restarts.MayRestartRename(ctx, thread) {
-			r.lockMeter.restarts.Add(1)
+			r.lockMeter.restarted(0)
 			return r.restarts.RestartLookup(thread, at, func() { time.Sleep(time.Until(replayed)) })
 		}
 	}

@@ -378,3 +378,24 @@ func TestChmodDuringSlowRename(t *testing.T) {
 		t.Errorf("a rename after the chmod: got %v, want EACCES", err)
 	}
 }
+
+func TestLatencyIncludesTheWaitForAnEarlierChange(t *testing.T) {
+	for op, call := range map[string]func(dir string) error{
+		"unlink": func(dir string) error { return unix.Unlink(dir + "/new/old") },
+		"mkdir":  func(dir string) error { return unix.Mkdir(dir+"/tmp/a", 0o755) },
+	} {
+		t.Run(op, func(t *testing.T) {
+			m := mountStalling(t)
+			restarts, stalled := m.count("restarts"), m.count("stalled "+op)
+			first := m.stall("Rename", func() error { return unix.Rename(m.at("alice/tmp/a"), m.at("alice/new/old")) })
+			m.awaitAnswer("restarts", fmt.Sprint(restarts+1))
+			second := start(func() error { return call(m.at("alice")) })
+			m.awaitAnswer("restarts", fmt.Sprint(restarts+2))
+			m.ask("release")
+			m.check(errors.Join(m.result("the rename", first), m.result("the "+op, second)))
+			if n := m.count("stalled "+op) - stalled; n != 1 {
+				t.Errorf("%d requests count as slow, want 1", n)
+			}
+		})
+	}
+}

@@ -62,7 +62,7 @@ func TestManyStalledCallsDelayOthersBriefly(t *testing.T) {
 				dirs = append(dirs, dir)
 			}
 			m.ask("forget carol")
-			restarts, slow := m.count("restarts"), m.count("slow")
+			restarts, stalled, slow := m.count("restarts"), m.count("stalled-restarts"), m.count("slow")
 			m.ask("stall " + kind)
 			defer m.ask("release")
 			var calls []*pending
@@ -78,6 +78,9 @@ func TestManyStalledCallsDelayOthersBriefly(t *testing.T) {
 			})))
 			if n := m.count("slow") - slow; n > len(calls)/2 {
 				t.Errorf("%d of %d calls have held the lock for their full limit", n, len(calls))
+			}
+			if n := m.count("stalled-restarts") - stalled; n == 0 || n >= len(calls) {
+				t.Errorf("%d of %d restarts count as stalled, want only the first few", n, len(calls))
 			}
 			m.ask("release")
 			for _, p := range calls {

@@ -196,12 +196,16 @@ func (s *stallingStore) answer(m *Mounted, command string) string {
 	case "slow":
 		stats := m.Stats()
 		return fmt.Sprint(max(countStalled(stats.RenameLock), countStalled(stats.Ops["lookup"])))
+	case "stalled":
+		return fmt.Sprint(countStalled(m.Stats().Ops[kind]))
 	case "forget":
 		m.notifier.DropName(objstore.VolumeRoot(objstore.RootVolume), kind)
 	case "blocked":
 		return fmt.Sprint(s.blocked)
 	case "restarts":
 		return fmt.Sprint(m.Stats().Restarts)
+	case "stalled-restarts":
+		return fmt.Sprint(m.Stats().StalledRestarts)
 	case "gated":
 		return fmt.Sprint(m.gates.AnyClosed(func(uint64) bool { return true }))
 	case "idle":
