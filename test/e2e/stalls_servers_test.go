@@ -4,13 +4,15 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"time"
 
 	"pillarbox/fusefs"
 	"pillarbox/internal/adminapi"
 )
 
 // watchRestarts returns a check for a round without a stall. A request can still be slow, as on a
-// busy machine or in the rename of a folder, and each of those may restart its call.
+// busy machine or in the rename of a folder, and each of those may restart its call. A busy machine
+// can also saturate the rename lock; TestSaturation has the rule for that.
 func (r *stallRound) watchRestarts() (check func()) {
 	if r.plan.kind != noStall {
 		return func() {}
@@ -22,8 +24,12 @@ func (r *stallRound) watchRestarts() (check func()) {
 	return func() {
 		for i, h := range r.hosts {
 			now := h.stats(r.t)
-			restarts, slow := now.Restarts-before[i].Restarts, stalledRequests(now)-stalledRequests(before[i])
-			r.count("restarts in healthy rounds", int(restarts))
+			restarts, slow := now.StalledRestarts-before[i].StalledRestarts, stalledRequests(now)-stalledRequests(before[i])
+			for end := time.Now().Add(harmlessStall); slow < restarts && time.Now().Before(end); { // a request counts when it ends
+				time.Sleep(stalledCall)
+				slow = stalledRequests(h.stats(r.t)) - stalledRequests(before[i])
+			}
+			r.count("restarts in healthy rounds", int(now.Restarts-before[i].Restarts))
 			r.count("slow requests in healthy rounds", int(slow))
 			if restarts > slow {
 				r.violated(earlyRestart, "%s has restarted %d calls, but only %d requests took %v", h.name, restarts, slow, stalledCall)
@@ -34,7 +40,7 @@ func (r *stallRound) watchRestarts() (check func()) {
 
 // stalledRequests counts the slow requests of the kinds that can restart a call.
 func stalledRequests(stats adminapi.MountStats) (n uint64) {
-	for _, op := range []string{"lookup", "getattr", "setattr", "create", "mkdir", "link", "unlink", "rmdir", "rename"} {
+	for _, op := range []string{"lookup", "create", "mkdir", "link", "unlink", "rmdir", "rename"} {
 		for step, count := range stats.Ops[op].Steps {
 			if fusefs.StepEnd(step) > stalledCall {
 				n += count
