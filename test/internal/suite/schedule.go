@@ -19,8 +19,12 @@ func isHeavy(name string) bool { return strings.Contains(name, "GrownSite") }
 
 // start takes the first test that may start now from the queue.
 func (s *schedule) start(idleCPU bool) (_ test, ok bool) {
+	hasCPU := idleCPU || s.running < s.cpus
+	if !hasCPU || s.running >= s.jobs {
+		return test{}, false
+	}
 	i := slices.IndexFunc(s.queue, func(t test) bool { return s.heavy < s.cpus || !isHeavy(t.String()) })
-	if i < 0 || s.running >= s.jobs || s.running >= s.cpus && !idleCPU {
+	if i < 0 {
 		return test{}, false
 	}
 	t := s.queue[i]
