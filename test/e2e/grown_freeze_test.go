@@ -240,6 +240,23 @@ func (f *flaggedFolder) session(ctx context.Context, s *grownServer, fn func(*im
 	})
 }
 
+// mustSession logs in again if a rebuild of the indexes ends the session. indexWatch checks the cause of each rebuild.
+func (f *flaggedFolder) mustSession(what string, s *grownServer, fn func(*imapclient.Client) error) {
+	reset := regexp.MustCompile(`imap\(` + regexp.QuoteMeta(f.user) + `\).*dbox-Mails/dovecot.index reset, view is now inconsistent`)
+	before, err := os.Stat(s.dovecot.log)
+	ok(f.g.t, "finding Dovecot's log", err)
+	what = fmt.Sprintf("%s for %s on %s", what, f.user, s.name)
+	if err = f.session(f.g.ctx, s, fn); err == nil {
+		return
+	}
+	f.g.t.Logf("%s: %v", what, err)
+	harness.Eventually(f.g.t, "a rebuild explains that error", func() bool {
+		log, err := os.ReadFile(s.dovecot.log)
+		return err == nil && reset.Match(log[before.Size():])
+	})
+	ok(f.g.t, what, f.session(f.g.ctx, s, fn))
+}
+
 // mark gives a message the flags that spell the round's number in binary.
 func (f *flaggedFolder) mark(s *grownServer, message imap.UID, round int) {
 	flags := []imap.Flag{imap.FlagSeen}
@@ -248,9 +265,9 @@ func (f *flaggedFolder) mark(s *grownServer, message imap.UID, round int) {
 			flags = append(flags, name)
 		}
 	}
-	ok(f.g.t, "STORE for "+f.user+" on "+s.name, f.session(f.g.ctx, s, func(c *imapclient.Client) error {
+	f.mustSession("STORE", s, func(c *imapclient.Client) error {
 		return storeFlags(c, imap.UIDSetNum(f.first+message), imap.StoreFlagsSet, flags...)
-	}))
+	})
 	slices.Sort(flags)
 	f.flags[f.first+message] = flags
 }
@@ -272,7 +289,7 @@ func (f *flaggedFolder) toggle(ctx context.Context, s *grownServer) {
 }
 
 func (f *flaggedFolder) wantFlags(s *grownServer) {
-	ok(f.g.t, "the flags of "+f.user+" on "+s.name, f.session(f.g.ctx, s, func(c *imapclient.Client) error {
+	f.mustSession("FETCH FLAGS", s, func(c *imapclient.Client) error {
 		for uid, want := range f.flags {
 			found, err := c.Fetch(imap.UIDSetNum(uid), &imap.FetchOptions{UID: true, Flags: true}).Collect()
 			if err != nil || len(found) != 1 {
@@ -284,5 +301,5 @@ func (f *flaggedFolder) wantFlags(s *grownServer) {
 			}
 		}
 		return nil
-	}))
+	})
 }
