@@ -41,7 +41,7 @@ var (
 	privateLogDamage = regexp.MustCompile(`Invalid offset: .*min_file_offset|corrupted, indexid=0`)
 )
 
-var dovecotErrors = regexp.MustCompile(`(?m)^.*(Error|Panic|Fatal): .*$`)
+var dovecotErrors = regexp.MustCompile(`(?m)^.*(Warning|Error|Panic|Fatal): .*$`)
 
 // TestGrownSiteFreezes freezes a busy mail host until the other one has worked in its accounts.
 // In every second round the host first has the accounts to itself, so that it loses write-behind changes.
@@ -169,6 +169,7 @@ type indexWatch struct {
 	checked     map[string]int // bytes of each host's log
 	interrupted int            // mdbox deliveries
 	rebuildDue  bool           // no rebuild has followed the last of them yet
+	rebuilding  bool           // the last check has seen a rebuild
 }
 
 // wantIntact checks the lines that were logged since the last call.
@@ -191,7 +192,9 @@ func (w *indexWatch) wantIntact() {
 			}
 		}
 	}
-	if w.rebuildDue && slices.ContainsFunc(damage, mdboxRebuild.MatchString) {
+	// A session that opens the mailbox during a rebuild starts another, so they can continue past a check.
+	w.rebuilding = (w.rebuildDue || w.rebuilding) && slices.ContainsFunc(damage, mdboxRebuild.MatchString)
+	if w.rebuilding {
 		damage, w.rebuildDue = slices.DeleteFunc(damage, mdboxRebuild.MatchString), false
 	}
 	if len(damage) > 0 {
@@ -243,18 +246,20 @@ func (f *flaggedFolder) session(ctx context.Context, s *grownServer, fn func(*im
 // mustSession logs in again if a rebuild of the indexes ends the session. indexWatch checks the cause of each rebuild.
 func (f *flaggedFolder) mustSession(what string, s *grownServer, fn func(*imapclient.Client) error) {
 	reset := regexp.MustCompile(`imap\(` + regexp.QuoteMeta(f.user) + `\).*dbox-Mails/dovecot.index reset, view is now inconsistent`)
-	before, err := os.Stat(s.dovecot.log)
-	ok(f.g.t, "finding Dovecot's log", err)
 	what = fmt.Sprintf("%s for %s on %s", what, f.user, s.name)
-	if err = f.session(f.g.ctx, s, fn); err == nil {
-		return
-	}
-	f.g.t.Logf("%s: %v", what, err)
-	harness.Eventually(f.g.t, "a rebuild explains that error", func() bool {
-		log, err := os.ReadFile(s.dovecot.log)
-		return err == nil && reset.Match(log[before.Size():])
+	harness.Eventually(f.g.t, what+" succeeds", func() bool {
+		before, err := os.Stat(s.dovecot.log)
+		ok(f.g.t, "finding Dovecot's log", err)
+		if err = f.session(f.g.ctx, s, fn); err == nil {
+			return true
+		}
+		f.g.t.Logf("%s: %v", what, err)
+		harness.Eventually(f.g.t, "a rebuild explains that error", func() bool {
+			log, err := os.ReadFile(s.dovecot.log)
+			return err == nil && reset.Match(log[before.Size():])
+		})
+		return false
 	})
-	ok(f.g.t, what, f.session(f.g.ctx, s, fn))
 }
 
 // mark gives a message the flags that spell the round's number in binary.
