@@ -73,6 +73,7 @@ func TestGrownSiteFreezes(t *testing.T) {
 		}
 	}
 	g.awaitLoad()
+	g.allowRebuildCopies()
 	g.wantAllMail("after the freezes")
 	indexes.wantIntact()
 	for _, s := range g.mailHosts() {

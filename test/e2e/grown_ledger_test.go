@@ -78,8 +78,17 @@ type folderHistory struct {
 type ledgerAccount struct {
 	expected map[letter]expectation
 	retries  map[letter]int // deliveries that Postfix has repeated
+	rebuilt  []letter       // deliveries that overlapped a rebuild of mdbox indexes
 	folders  map[string]*folderHistory
 	problems []string // since the last check
+}
+
+// spareCopies returns how many more copies of a letter Dovecot may have stored.
+func (a *ledgerAccount) spareCopies(m letter) int {
+	if slices.Contains(a.rebuilt, m) {
+		return a.retries[m] + 1
+	}
+	return a.retries[m]
 }
 
 func (a *ledgerAccount) report(problem string, m letter) {
@@ -198,14 +207,14 @@ func (a *ledgerAccount) compare(folders []folderListing) []string {
 			}
 		}
 		for m, now := range uids {
-			onlySpareCopies := a.retries[m] > 0 && a.expected[m].folder != f.name
+			onlySpareCopies := a.spareCopies(m) > 0 && a.expected[m].folder != f.name
 			if first := a.folders[f.name].uids[m]; first != 0 && !slices.Contains(now, first) && !onlySpareCopies {
 				a.report(fmt.Sprintf("renumbered from %d to %d in %s", first, now[0], f.name), m)
 			}
 		}
 	}
 	for m, e := range a.expected {
-		switch copies, most := len(places[m]), e.most+a.retries[m]; {
+		switch copies, most := len(places[m]), e.most+a.spareCopies(m); {
 		case copies < e.least:
 			a.report("lost", m)
 		case copies > 0 && most == 0:
