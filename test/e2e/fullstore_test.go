@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/emersion/go-imap/v2"
@@ -103,6 +105,11 @@ func expungesWhileFull(t *testing.T, s *site, disk string) {
 	}
 }
 
+var (
+	refusedForSpace = regexp.MustCompile(`(dovecot\.index\.log|dovecot-uidlist\.lock\) failed): No space left`)
+	lostIndexWrite  = regexp.MustCompile(`(?m)^.*(Corrupted|Panic:|Fatal:|fcntl\(|close\().*$`) // these calls report lost writes
+)
+
 // keepsIndexesWithoutReserve checks that indexes stay intact while they cannot be written.
 func keepsIndexesWithoutReserve(t *testing.T, s *site, disk string) {
 	for _, format := range []string{"maildir", "sdbox", "mdbox"} {
@@ -114,13 +121,23 @@ func keepsIndexesWithoutReserve(t *testing.T, s *site, disk string) {
 
 			filler := fillDisk(t, s, disk, withoutReserve)
 			defer func() { _ = os.Remove(filler) }() // only a failed test still has it
-			harness.Eventually(t, "a command fails", func() bool {
+			harness.Eventually(t, "Dovecot cannot write", func() bool {
 				_, err := c.Fetch(all(), &imap.FetchOptions{Envelope: true}).Collect()
-				return errors.Join(err, storeFlags(c, all(), imap.StoreFlagsAdd, imap.FlagAnswered), storeFlags(c, all(), imap.StoreFlagsDel, imap.FlagAnswered)) != nil
+				// With Maildir, the commands can succeed on an index in memory.
+				t.Log(err, storeFlags(c, all(), imap.StoreFlagsAdd, imap.FlagAnswered), storeFlags(c, all(), imap.StoreFlagsDel, imap.FlagAnswered))
+				log, err := os.ReadFile(u.log)
+				return err == nil && refusedForSpace.Match(log)
 			})
 			freeDisk(t, s, filler)
 			u.wantTen(t, "Invoices", "freeing space", "Paid")
-			cleanLog(t, u.log, slow, "Corrupted", "Panic:", "Fatal:", "fcntl(", "close(") // these calls report lost writes
+			log, err := os.ReadFile(u.log)
+			ok(t, "reading Dovecot's log", err)
+			private := linesAfter(string(log), refusedAppend, privateLogDamage)
+			for _, line := range lostIndexWrite.FindAllString(string(log), -1) {
+				if !slices.Contains(private, line) {
+					t.Errorf("Dovecot logs %s", line)
+				}
+			}
 		})
 	}
 }
