@@ -23,5 +23,6 @@ func TestStallsOnGrownSite(t *testing.T) {
 	harness.Long(t)
 	g := startGrownSite(t.Context(), t, grownOptions{})
 	newStallCheck(g).run(cmp.Or(*stallCount, 6))
+	g.allowRebuildCopies()
 	g.wantAllMail("after the stalls")
 }
