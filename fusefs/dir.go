@@ -95,6 +95,9 @@ func (r *raw) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.En
 	defer r.writers.changeNames()()
 	c := objstore.Link{Ino: objstore.Ino(in.Oldnodeid), Parent: objstore.Ino(in.NodeId), Name: name}
 	if c.Ino.Volume() != c.Parent.Volume() {
+		if err := r.guard.CheckSource(in.Pid, c.Ino); err != nil {
+			return r.status(opLink, &in.InHeader, err)
+		}
 		copied, err := copyForLink(r.ctx, r.fs, r.cache, c)
 		if err != nil {
 			return r.status(opLink, &in.InHeader, err)

@@ -28,6 +28,11 @@ func (r *raw) openFlags(flags uint32, h *cachefs.Handle) (out uint32) {
 
 // Open implements fuse.RawFileSystem.
 func (r *raw) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	if !writable(in.Flags) { // Dovecot opens its indexes for writing, and can crash if that fails
+		if err := r.guard.CheckSource(in.Pid, objstore.Ino(in.NodeId)); err != nil {
+			return r.status(opOpen, &in.InHeader, err)
+		}
+	}
 	h, err := r.fs.Open(r.ctx, objstore.Ino(in.NodeId))
 	if err != nil {
 		return r.status(opOpen, &in.InHeader, err)

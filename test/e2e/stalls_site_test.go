@@ -36,6 +36,14 @@ var (
 
 // startSeparateMailHosts starts three storage hosts, and two mail hosts behind delay lines.
 func startSeparateMailHosts(t *testing.T) *grownSite {
+	return startSeparateMailHostsWith(t, func(s *grownServer) {
+		s.dovecotHost, s.dovecotSettings = s.name, "postmaster_address = postmaster@example.org"
+		s.dovecot = startDovecot(t, s.site)
+	})
+}
+
+// startSeparateMailHostsWith calls startMail to start the Dovecot of each mail host.
+func startSeparateMailHostsWith(t *testing.T, startMail func(*grownServer)) *grownSite {
 	g := newEmptySite(t.Context(), t, grownOptions{})
 	g.addServer("s1")
 	g.addServer("s2")
@@ -49,8 +57,7 @@ func startSeparateMailHosts(t *testing.T) *grownSite {
 	g.AwaitHealth("s1")
 	for _, s := range g.mailHosts() {
 		g.joinAndMount(s)
-		s.dovecotHost, s.dovecotSettings = s.name, "postmaster_address = postmaster@example.org"
-		s.dovecot = startDovecot(t, s.site)
+		startMail(s)
 		g.add("dovecot."+s.name, s, s.dovecot.master)
 	}
 	ok(t, "chmod of the mount", os.Chmod(g.servers["s1"].mail, 0o755))

@@ -16,8 +16,9 @@
 //	lock file       another host removed     files that the lock          or for ten minutes
 //	(dotlock)       the file                 protects
 //
-//	is barred       it was kicked            create, write, remove or     it exits, or LMTP has
-//	(bars.go)                                replace the account's files  finished its message
+//	is barred       it was kicked            create, write, remove,       it exits, or LMTP has
+//	(bars.go)                                replace or copy the          finished its message
+//	                                         account's files
 //
 // The first two extend to the process's descendants. The first and the last exempt the removal of
 // lock files and of certain Maildir messages, so that a failed delivery can roll back.

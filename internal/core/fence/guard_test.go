@@ -165,6 +165,8 @@ func TestBarredProcessMayOnlyRollBack(t *testing.T) {
 		original := m.create(m.host.Start(caller.NotDovecot), inbox, "original")
 		_, err := m.Link(m.Context(), lda.PID, objstore.Link{Ino: original.Ino(), Parent: inbox, Name: "copy"})
 		m.want("a link", err, objstore.Fenced)
+		m.want("a copy", m.CheckSource(lda.PID, original.Ino()), objstore.Fenced)
+		m.want("a copy from another account", m.CheckSource(lda.PID, objstore.VolumeRoot(top.Volume()+1)), nil)
 	})
 }
 

@@ -55,6 +55,13 @@ func (g *Guard) Read(ctx context.Context, thread uint32, f *File, buf []byte, of
 	return h.Read(ctx, buf, off)
 }
 
+// CheckSource precedes a read-only open, or a link into another account. It refuses a barred process:
+// LMTP finds the message for further recipients by its UID in the first one's mailbox, and another
+// host may have given that UID to other mail.
+func (g *Guard) CheckSource(thread uint32, ino objstore.Ino) error {
+	return g.bars.check(thread, ino.Volume())
+}
+
 // Covers reports whether a file has a fenced handle. CheckStat or CheckSize must then see every
 // request for its attributes.
 func (g *Guard) Covers(ino objstore.Ino) bool { return g.files.covers(ino) }
