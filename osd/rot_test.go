@@ -54,7 +54,8 @@ func (m *mailbox) unreadable(t *testing.T) (n int) {
 	return n
 }
 
-// checkCopy reads what backups and log shipping read. A copy that succeeds must have every small body.
+// checkCopy reads what backups and log shipping read. A copy that succeeds must have every small body,
+// and mark the damaged ones with a nil value.
 func (m *mailbox) checkCopy(t *testing.T, logFrom uint64, log []volume.Delta) {
 	t.Helper()
 	copied := map[objstore.Ino][]byte{}
@@ -68,7 +69,13 @@ func (m *mailbox) checkCopy(t *testing.T, logFrom uint64, log []volume.Delta) {
 		t.Errorf("snapshot: %v", err)
 	}
 	for ino, want := range m.bodies {
-		if err == nil && len(want) <= objstore.ResidentMax && !bytes.Equal(copied[ino], want) {
+		if err != nil || len(want) > objstore.ResidentMax {
+			continue
+		}
+		if _, err := readBody(m.o, ino); errors.Is(err, objstore.Corrupt) {
+			want = nil
+		}
+		if got, listed := copied[ino]; !listed || !reflect.DeepEqual(got, want) {
 			t.Errorf("the snapshot succeeded without the body of inode %v", ino)
 		}
 	}

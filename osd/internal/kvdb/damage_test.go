@@ -19,6 +19,10 @@ import (
 	"pillarbox/test/harness"
 )
 
+// droppedKey exists in every specimen, because Badger compacts nothing to drop an absent key.
+// It is the last one, so that the search for it reads no damaged block.
+const droppedKey = "key00599"
+
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
@@ -56,7 +60,7 @@ func newSpecimen(t testing.TB, r *rand.Rand) *specimen {
 			switch choice := r.IntN(4); {
 			case round > 0 && choice < 2:
 				continue
-			case choice == 2:
+			case choice == 2 && key != droppedKey:
 				value = nil
 				delete(s.want, key)
 			default:
@@ -151,7 +155,7 @@ func (s *specimen) check(t *testing.T, db *DB, scan bool) error {
 func compact(t *testing.T, db *DB) bool {
 	t.Helper()
 	done := make(chan error, 1)
-	go func() { done <- db.badger.DropPrefix([]byte("key00300")) }()
+	go func() { done <- db.badger.DropPrefix([]byte(droppedKey)) }()
 	select {
 	case err := <-done:
 		if err != nil {
@@ -219,7 +223,7 @@ func TestCompactionKeepsDamagedTable(t *testing.T) {
 		}
 		before := must(os.ReadFile(tables[0]))
 		if compact(t, db) {
-			t.Fatal("the compaction has finished")
+			t.Fatalf("damage at %d%%: the compaction has finished with %d tables: %v", percent, len(db.badger.Tables()), db.Err())
 		}
 		wantDamage(t, s.check(t, db, true), tables[0])
 		wantDamage(t, db.Close(), tables[0])
@@ -235,7 +239,7 @@ func TestCompactionOfIntactTables(t *testing.T) {
 	if !compact(t, db) || len(db.badger.Tables()) != 1 {
 		t.Fatalf("%d tables are left: %v", len(db.badger.Tables()), db.Err())
 	}
-	delete(s.want, "key00300")
+	delete(s.want, droppedKey)
 	if err := errors.Join(s.check(t, db, true), s.check(t, db, false), db.Verify(unpaced, func(int) error { return nil }), db.Close()); err != nil {
 		t.Fatal(err)
 	}
