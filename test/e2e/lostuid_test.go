@@ -33,6 +33,7 @@ func TestLostUID(t *testing.T) {
 func TestLostUIDOnGrownSite(t *testing.T) {
 	harness.Long(t)
 	g := startGrownSite(t.Context(), t, grownOptions{directLinks: true})
+	g.load.start()
 	g.pauseDeliveries(lostUIDPauses, mdboxUser, aliasUser, heldUser)
 	g.awaitLoad()
 	g.allowRebuildCopies()
