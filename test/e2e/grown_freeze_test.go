@@ -303,7 +303,7 @@ func (f *flaggedFolder) wantFlags(s *grownServer) {
 			}
 			got := slices.DeleteFunc(found[0].Flags, func(name imap.Flag) bool { return name == `\Recent` })
 			if slices.Sort(got); !slices.Equal(got, want) {
-				return fmt.Errorf("UID %d has %v, want %v", uid, got, want)
+				f.g.t.Fatalf("on %s, UID %d of %s has %v, want %v", s.name, uid, f.user, got, want) // no rebuild explains that
 			}
 		}
 		return nil

@@ -32,6 +32,13 @@ func (withoutCreate) Create(ctx context.Context, name string, data []byte) error
 	return pool.NoCreate{}.Create(ctx, name, data)
 }
 
+// retriedCreate is for MinIO, which drops the connection after it refuses a conditional upload.
+type retriedCreate struct{ pool.Store }
+
+func (s retriedCreate) Create(ctx context.Context, name string, data []byte) error {
+	return layer.Retry(s.Store).Create(ctx, name, data)
+}
+
 func TestDriverOnS3Servers(t *testing.T) {
 	onS3Servers(t, func(t *testing.T, server *harness.S3Server, settings map[string]string) {
 		open := func(prefix string) pool.Store {
@@ -44,7 +51,7 @@ func TestDriverOnS3Servers(t *testing.T) {
 			if path.Base(t.Name()) == "Garage" {
 				return withoutCreate{s}
 			}
-			return layer.Retry(s) // MinIO drops the connection after it refuses a conditional upload
+			return retriedCreate{s}
 		}
 		server.Kill()
 		server.Start()
