@@ -38,7 +38,7 @@ var mdboxRebuild = regexp.MustCompile(`Warning: (fscking index file \S+/dovecot\
 // advanced an offset, and complains about that copy.
 var (
 	refusedAppend    = regexp.MustCompile(`(write_full|fdatasync)\(\) failed with file \S+\.log: `)
-	privateLogDamage = regexp.MustCompile(`Invalid offset: .*min_file_offset|corrupted, indexid=0`)
+	privateLogDamage = regexp.MustCompile(`Invalid offset: .*min_file_offset|corrupted, indexid=0|fscking index file \(in-memory index\)`)
 )
 
 var dovecotErrors = regexp.MustCompile(`(?m)^.*(Warning|Error|Panic|Fatal): .*$`)
@@ -199,7 +199,7 @@ func (w *indexWatch) wantIntact() {
 		damage, w.rebuildDue = slices.DeleteFunc(damage, mdboxRebuild.MatchString), false
 	}
 	if len(damage) > 0 {
-		w.g.t.Fatalf("Dovecot reports a damaged index:\n%s", strings.Join(damage, "\n"))
+		w.g.t.Errorf("Dovecot reports a damaged index:\n%s", strings.Join(damage, "\n"))
 	}
 }
 
