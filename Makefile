@@ -61,6 +61,10 @@ APIDIFF = $(shell go env GOPATH)/bin/apidiff-$(APIDIFF_VERSION)/apidiff
 TESTFLAGS ?=
 RUNNER = exec bin/test/runner $(TESTFLAGS)
 
+# Debug information and the compiler's own threads cost a third of a build's CPU time. All targets
+# use the same flags, so that they share Go's cache. Stack traces and profiles need no debug information.
+export GOFLAGS := '-gcflags=all=-dwarf=false -c=1' $(shell go env GOFLAGS)
+
 SHELL = /bin/bash
 .SHELLFLAGS = -eu -o pipefail -c
 .DEFAULT_GOAL = build
@@ -68,7 +72,7 @@ SHELL = /bin/bash
 .PHONY: boot build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 image outside soak e2e bench bench-beside bench-mail bench-s3 bench-s3-list bench-scale bench-space space test-ceph lint crush-compare proto clean
 
 build:
-	go build -buildvcs=auto $(if $(TAGS),-tags $(TAGS)) -o bin/pillarbox ./cmd/pillarbox
+	go build -buildvcs=auto -ldflags=-w $(if $(TAGS),-tags $(TAGS)) -o bin/pillarbox ./cmd/pillarbox
 
 include deploy/package.mk
 
@@ -154,6 +158,10 @@ SLOW_TESTS = $(BULK_TESTS) CheckFindsFlips CheckFindsGarbage CrashIsNeverTakenFo
 SLOW = Test($(subst $() ,|,$(SLOW_TESTS)))
 SLOW_PACKAGES = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^func $(SLOW)\b' .)))
 
+# It also leaves out the admin tools and the Go library, whose tests are large to compile and link.
+TOOLS = cmd/internal internal/offsite internal/mailimport internal/migration cachefs/mailstore
+QUICK_PACKAGES = $(filter-out $(foreach dir,$(TOOLS),pillarbox/$(dir) pillarbox/$(dir)/%),$(UNIT_PACKAGES))
+
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
 # (golang/go#78156), the client's about once in sixty runs: soak has them with it.
 BUBBLES = ./objstore/client ./objstore/pool/layer
@@ -168,13 +176,13 @@ RACE = $$(go list ./... | grep -v -e /test/ $(patsubst .%,-e '%$$',$(BUBBLES) $(
 # The race detector needs a second build of most dependencies, so only CI sets WITH_RACE.
 # Unit tests are brief, and would leave the CPUs half idle at the default pace.
 test: runner
-	@$(RUNNER) -short -pace 100ms $(if $(WITH_RACE),-race '$(RACE_SHORT)') -only '$(QUICK)|^($(subst $() ,|,$(UNIT_PACKAGES))) ' \
-		-except ' $(SLOW)$$' ./test/e2e ./test/s3 $(UNIT_PACKAGES)
+	@$(RUNNER) -short -pace 100ms $(if $(WITH_RACE),-race '$(RACE_SHORT)') -only '$(QUICK)|^($(subst $() ,|,$(QUICK_PACKAGES))) ' \
+		-except ' $(SLOW)$$' ./test/e2e ./test/s3 $(QUICK_PACKAGES)
 
 .PHONY: test-suites test-ci
 test-suites: runner test-suites-deps
-	$(RUNNER) -short -only '^pillarbox/($(subst $() ,|,$(SUITE_PACKAGES:./%=%))) | $(SLOW)$$' \
-		-except '$(QUICK)' $(SUITE_PACKAGES) $(SLOW_PACKAGES)
+	$(RUNNER) -short -only '^pillarbox/($(subst $() ,|,$(SUITE_PACKAGES:./%=%))) |^pillarbox/($(subst $() ,|,$(TOOLS)))[ /]| $(SLOW)$$' \
+		-except '$(QUICK)' $(SUITE_PACKAGES) $(SLOW_PACKAGES) $(TOOLS:%=./%/...)
 
 test-ci: lint test-suites test-cost
 
