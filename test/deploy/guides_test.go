@@ -84,6 +84,7 @@ func inBucketWalkthrough(b codeBlock) bool {
 func followBackup(h *host, g, single *guide) {
 	g.unused = slices.DeleteFunc(g.unused, inBucketWalkthrough)
 	h.setTable(single.take("Backups"))
+	h.addBlockDevice("/media/usb")
 	single.run("Backups")
 	h.expect("systemctl is-enabled pillarbox-backup.timer", "enabled")
 	single.run("Backups")
