@@ -225,6 +225,10 @@ func TestCompactionKeepsDamagedTable(t *testing.T) {
 		if compact(t, db) {
 			t.Fatalf("damage at %d%%: the compaction has finished with %d tables: %v", percent, len(db.badger.Tables()), db.Err())
 		}
+		// Badger still writes the output of the stopped compaction, which the manifest never lists.
+		if err := db.compactions.awaitOutputs(dir, nextTableID.in(db.tables.controller).Load()); err != nil {
+			t.Fatal(err)
+		}
 		wantDamage(t, s.check(t, db, true), tables[0])
 		wantDamage(t, db.Close(), tables[0])
 		if _, err := checkDB(dir); !errors.Is(err, objstore.Corrupt) || !bytes.Equal(before, must(os.ReadFile(tables[0]))) {
