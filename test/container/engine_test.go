@@ -61,6 +61,10 @@ func startEngine(t *testing.T) shell {
 	}}
 	s.run(`mount --make-shared -t tmpfs -o mode=755 tmpfs "$PWD"`)
 	t.Cleanup(func() { s.run(`umount --lazy "$PWD"`) })
+	t.Cleanup(func() {
+		// conmon starts "podman container cleanup" when a container exits, and "podman rm" does not wait for it.
+		harness.Eventually(t, "Podman's cleanup processes exit", func() bool { return !s.succeeds(`pgrep -f "$PWD/images"`) })
+	})
 	s.write("engine.conf", fmt.Sprintf(engineConf, dir))
 	s.write("storage.conf", fmt.Sprintf(storageConf, dir))
 	api := harness.Daemon(t, s.command(`exec podman system service --time 0 "$DOCKER_HOST"`))
