@@ -154,7 +154,7 @@ BULK = ^Test($(subst $() ,|,$(BULK_TESTS)))$$
 
 # The unit tests that `make test` leaves to `make test-suites`.
 SLOW_TESTS = $(BULK_TESTS) CheckFindsFlips CheckFindsGarbage CrashIsNeverTakenForRollback LentTorture \
-	MonitorsChangeAddresses QuotaAlarmInQuorum SeparateModule TakenOverInTheMidst
+	MonitorsChangeAddresses QuotaAlarmInQuorum TakenOverInTheMidst
 SLOW = Test($(subst $() ,|,$(SLOW_TESTS)))
 SLOW_PACKAGES = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^func $(SLOW)\b' .)))
 
@@ -242,7 +242,7 @@ vet:
 	go vet ./...
 
 unit: runner
-	$(RUNNER) -race "$(RACE)" $(UNIT_PACKAGES)
+	$(RUNNER) -race "$(RACE)" -bulk '$(BULK)' $(UNIT_PACKAGES)
 
 # Go fuzzes one target of one package at a time.
 fuzz:
