@@ -89,7 +89,7 @@ func DirOf(point string) (string, error) {
 	}
 	dir, ok := e.Dir()
 	if !ok {
-		return "", fault.MountInUse.Errorf("%s is not a Pillarbox mount point", point)
+		return "", fault.MountInUse.Errorf("%s is not a Pillarbox mount point; check the path, or start the mount", point)
 	}
 	return dir, nil
 }

@@ -113,7 +113,7 @@ func TestAccess(t *testing.T) {
 func TestStartAndTLS(t *testing.T) {
 	n := harness.Start(t, harness.Options{Args: []string{"--s3", "off"}})
 	refuses(t, 2, "needs TLS", "--addr", "0.0.0.0:7490", n.Mount)
-	refuses(t, 4, "is not a Pillarbox mount point", t.TempDir())
+	refuses(t, 4, "is not a Pillarbox mount point; check the path, or start the mount", t.TempDir())
 
 	source := httptest.NewTLSServer(nil) // for its certificate, and a client that trusts it
 	defer source.Close()
