@@ -25,7 +25,10 @@ func (fs *FS) Lookup(ctx context.Context, dir objstore.Ino, name string) (objsto
 	if fs.clock.any.Load() == before {
 		return a, nil
 	}
-	return fs.GetAttr(ctx, a.Ino)
+	if a, err = fs.GetAttr(ctx, a.Ino); objstore.Gone(err) {
+		return fs.Lookup(ctx, dir, name) // the file was removed or replaced meanwhile
+	}
+	return a, err
 }
 
 // GetAttr returns an inode's attributes, what its open file has not committed included.
