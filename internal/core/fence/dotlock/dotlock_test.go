@@ -168,6 +168,23 @@ func TestOwnerIsFencedUntilItLocksAgain(t *testing.T) {
 	m.want("write under a new lock", m.write(owner, list), nil)
 }
 
+func TestOwnerIsFencedFromReplacedFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMount(t)
+		m.create(owner, exclusive, uidLock, "")
+		list := m.create(owner, 0, uidList, "")
+		m.expireLease()
+		m.create(stranger, 0, Name{top, "next"}, "")
+		replace := objstore.Rename{OldParent: top, OldName: "next", NewParent: top, NewName: uidList.Name}
+		m.want("replace the list", m.Rename(t.Context(), stranger, replace), nil)
+		m.want("write before the purge", m.write(owner, list), objstore.Fenced)
+		time.Sleep(time.Second)
+		_, err := m.fs.GetAttr(t.Context(), list)
+		m.want("stat after the purge", err, objstore.Stale)
+		m.want("write after the purge", m.write(owner, list), objstore.Fenced)
+	})
+}
+
 func TestLossAfterCheckFailsWrite(t *testing.T) {
 	m := newMount(t)
 	m.create(owner, exclusive, uidLock, "")

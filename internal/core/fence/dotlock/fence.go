@@ -44,8 +44,11 @@ func (t *Table) GuardFile(ctx context.Context, thread uint32, ino objstore.Ino) 
 		if err == nil && a.Ino == ino || err != nil && !objstore.Gone(err) {
 			return true, err
 		}
-		a, err = t.fs.GetAttr(ctx, ino)
-		return a.Nlink == 0, err // the next owner may have replaced the file
+		// The next owner may have replaced the file, and its host may have purged it.
+		if a, err = t.fs.GetAttr(ctx, ino); objstore.Gone(err) {
+			return true, nil
+		}
+		return a.Nlink == 0, err
 	})
 }
 
