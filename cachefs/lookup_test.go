@@ -38,16 +38,8 @@ func TestFileIsPurgedDuringLookup(t *testing.T) {
 // purgeDuringLookup removes the file "lock" during its lookup, and writes a file with the name next.
 func purgeDuringLookup(t *testing.T, next string) {
 	store := &slowLookup{Store: storetest.New()}
-	fs, err := New(store, Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := fs.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
-	b := &bench{t, t.Context(), store.Store, fs}
+	b := newWrappedFS(t, store, store.Store)
+	fs := b.fs
 	_, h := b.create("lock")
 	h.Release()
 	var written objstore.Ino

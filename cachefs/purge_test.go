@@ -28,6 +28,21 @@ func (s *slowPurge) Apply(ctx context.Context, c objstore.Change, p objstore.Pro
 	return s.Store.Apply(ctx, c, p)
 }
 
+// newWrappedFS opens an FS on a store that changes some methods of inner.
+func newWrappedFS(t *testing.T, store objstore.Store, inner *storetest.Store) *bench {
+	t.Helper()
+	fs, err := New(store, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := fs.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return &bench{t, t.Context(), inner, fs}
+}
+
 func TestOpenDuringPurge(t *testing.T) {
 	t.Run("in the trash", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { openDuringPurge(t, true, nil) })
@@ -39,16 +54,8 @@ func TestOpenDuringPurge(t *testing.T) {
 
 func openDuringPurge(t *testing.T, trash bool, want error) {
 	store := &slowPurge{storetest.New(), make(chan struct{}, 1), make(chan struct{}), trash}
-	fs, err := New(store, Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := fs.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
-	b := &bench{t, t.Context(), store.Store, fs}
+	b := newWrappedFS(t, store, store.Store)
+	fs := b.fs
 	ino, h := b.create("f")
 	b.write(h, []byte("mail"), 0)
 	h.Release()
@@ -66,7 +73,8 @@ func openDuringPurge(t *testing.T, trash bool, want error) {
 		synctest.Wait()
 		close(store.finish)
 	}()
-	if h, err = fs.Open(b.ctx, ino); !errors.Is(err, want) {
+	h, err := fs.Open(b.ctx, ino)
+	if !errors.Is(err, want) {
 		t.Errorf("open: %v, want %v", err, want)
 	}
 	if err == nil {
