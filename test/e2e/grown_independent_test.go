@@ -70,6 +70,7 @@ func (d stallDrill) moveAccounts(*userLoad) {
 // hangHost stalls the accounts of the load, and the creation of one in the bystanders' domain.
 func (d stallDrill) hangHost(bystanders *userLoad) {
 	mount := d.find("mount.s2")
+	bystanders.idle()
 	mount.Freeze()
 	created := d.overtake(bystanders, func() error { return os.Mkdir(d.servers["s1"].home("newcomer@example.org"), 0o700) })
 	mount.Thaw()
@@ -93,6 +94,7 @@ func (d stallDrill) loseQuorum() {
 	d.stop("osd.1", osdName(disk))
 	var renamed <-chan error
 	d.observe("other groups have no quorum", spared, func(bystanders *userLoad) {
+		bystanders.idle()
 		renamed = d.overtake(bystanders, func() error { return os.Rename(maildir+"/tmp/draft", maildir+"/draft") })
 	})
 	d.start("osd.1", osdName(disk))
@@ -100,12 +102,13 @@ func (d stallDrill) loseQuorum() {
 	d.AwaitHealth("s1")
 }
 
-// overtake starts a change that stalls, and requires that each bystander completes commands meanwhile.
+// overtake starts a change that stalls, and requires that each idle bystander completes a command meanwhile.
+// A hung host stalls a change only until its lease ends, which leaves no time for the load's pauses.
 func (d stallDrill) overtake(bystanders *userLoad, change func() error) <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- change() }()
 	<-harness.After(500 * time.Millisecond)
-	if bystanders.awaitRounds(d.t, 2); len(result) > 0 {
+	if bystanders.runOnce(d.t); len(result) > 0 {
 		d.t.Error("the bystanders have continued only after the stalled change")
 	}
 	return result

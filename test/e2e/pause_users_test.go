@@ -141,8 +141,9 @@ func (u *mailUser) disconnect() {
 
 // userLoad times the commands of several users, from the first attempt until one succeeds.
 type userLoad struct {
-	users []*mailUser
-	stop  func()
+	users   []*mailUser
+	cancel  context.CancelFunc
+	running sync.WaitGroup
 
 	mu       sync.Mutex
 	worst    map[string]time.Duration
@@ -154,24 +155,46 @@ const commandInterval = time.Second
 // startUsers starts one user in each mailbox. Each command gets mailboxes of both sizes.
 func startUsers(t *testing.T, d *dovecot, boxes []*mailboxLedger, commands ...string) *userLoad {
 	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	l := &userLoad{worst: map[string]time.Duration{}, stop: func() { cancel(); running.Wait() }}
+	l := &userLoad{worst: map[string]time.Duration{}, cancel: cancel}
 	t.Cleanup(l.stop)
 	for i, box := range boxes {
 		u := &mailUser{server: d, box: box, command: commands[i/2%len(commands)]}
 		l.users = append(l.users, u)
-		running.Go(func() { l.run(ctx, u) })
+		l.running.Go(func() { l.run(ctx, u) })
 		time.Sleep(commandInterval / time.Duration(len(boxes)))
 	}
 	return l
 }
 
+// idle waits for the commands in progress and starts no more. The users stay connected.
+func (l *userLoad) idle() {
+	l.cancel()
+	l.running.Wait()
+}
+
+func (l *userLoad) stop() {
+	l.idle()
+	for _, u := range l.users {
+		u.disconnect()
+	}
+}
+
+// runOnce makes all users of an idle load attempt their command at once, and waits for the results.
+func (l *userLoad) runOnce(t *testing.T) {
+	t.Helper()
+	var done atomic.Int64
+	for _, u := range l.users {
+		l.running.Go(func() {
+			_ = l.attempt(u, time.Now()) // takeWaits reports the failures
+			done.Add(1)
+		})
+	}
+	harness.Eventually(t, "one command of each user", func() bool { return done.Load() == int64(len(l.users)) })
+}
+
 func (l *userLoad) run(ctx context.Context, u *mailUser) {
-	defer u.disconnect()
 	for began, pause := time.Now(), time.Duration(0); wait.Sleep(ctx, pause) == nil; {
-		err := u.try()
-		l.record(u.command+"/"+u.box.size, time.Since(began), err)
-		if err != nil {
+		if l.attempt(u, began) != nil {
 			u.disconnect()
 			pause = 250 * time.Millisecond
 			continue
@@ -181,13 +204,17 @@ func (l *userLoad) run(ctx context.Context, u *mailUser) {
 	}
 }
 
-func (l *userLoad) record(name string, waited time.Duration, err error) {
+// attempt tries a user's command, and records the result and the wait since began.
+func (l *userLoad) attempt(u *mailUser, began time.Time) error {
+	err := u.try()
+	name, waited := u.command+"/"+u.box.size, time.Since(began)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.worst[name] = max(l.worst[name], waited)
 	if err != nil {
 		l.failures = append(l.failures, fmt.Errorf("%s: %w", name, err))
 	}
+	return err
 }
 
 // awaitRounds waits until every user has succeeded n more times.
