@@ -20,12 +20,15 @@ var (
 // Identity returns the part of a message's name that neither its flags nor ReturningName change.
 func Identity(name string) string { return restoreMark.ReplaceAllString(maildir.UniqueName(name), "") }
 
-// MayBeRenamed reports whether two files with equal time and contents count as one message that Dovecot has renamed.
-// It excludes the messages that a client has uploaded separately, as a migration does for each label. Those have
-// times in whole seconds, and the same size fields in their names. Only a move or a copy gives a name W= without S=.
-func MayBeRenamed(name, other string, mtime int64) bool {
+// MayBeUploads reports whether two files with equal time and contents look like separate uploads of one message,
+// as a migration makes for each label. Those have a past time in whole seconds, and the same size fields
+// in their names. Only a move or a copy gives a name W= without S=.
+func MayBeUploads(name, other string, a objstore.Attr) bool {
+	if a.Mtime%int64(time.Second) != 0 || wasDelivered(name, a) || wasDelivered(other, a) {
+		return false
+	}
 	fields := maildir.SizeFields(name)
-	return mtime%int64(time.Second) != 0 || fields != maildir.SizeFields(other) || strings.HasPrefix(fields, "W=")
+	return fields == maildir.SizeFields(other) && !strings.HasPrefix(fields, "W=")
 }
 
 // ReturningName returns the unique name for a message that has been in this folder before.

@@ -94,14 +94,12 @@ func (m *Mount) Compare(ctx context.Context, s *Snapshot) (*Comparison, error) {
 	messages := slices.DeleteFunc(slices.Clone(t.files), func(f *file) bool { return !f.isMessage() })
 	for _, f := range messages {
 		live.expected[placeOf(f.path())] = true
-		if c.selects(f) {
-			live.renamed.lookFor(f)
-		}
+		live.renamed.lookFor(f) // so that a live file of another message does not stand for a selected one
 	}
 	if err := eachMessage(ctx, s.Path, live.add); err != nil {
 		return nil, err
 	}
-	live.renamed.ignore(func(f *file) bool { return live.found[placeOf(f.path())] != "" })
+	live.renamed.ignore(func(f *file) bool { return !c.selects(f) || live.found[placeOf(f.path())] != "" })
 	if err := live.renamed.confirm(ctx); err != nil {
 		return nil, err
 	}

@@ -22,7 +22,14 @@ func (l *links) add(f *file) {
 		l.entries, l.renamed = map[objstore.Ino][]*file{}, map[string]string{}
 	}
 	l.entries[f.Ino] = append(l.entries[f.Ino], f)
-	if name, newest := l.identity(f.Name), l.identity(l.entries[f.Ino][0].Name); f.isMessage() && name != newest {
+	if f.isMessage() {
+		l.join(f, l.entries[f.Ino][0])
+	}
+}
+
+// join records that two Maildir entries are one message.
+func (l *links) join(older, newer *file) {
+	if name, newest := l.identity(older.Name), l.identity(newer.Name); name != newest {
 		l.renamed[name] = newest
 	}
 }

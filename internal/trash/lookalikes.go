@@ -1,6 +1,7 @@
 package trash
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -39,13 +40,22 @@ func (l *lookalikes) lookFor(f *file) {
 	l.files[key] = append(l.files[key], f)
 }
 
+// mayHaveReturnedAs reports whether an equal live message can be the file's copy. One from before the deletion cannot.
+// Neither can another upload of a deleted folder's message, because that may have returned from the trash first.
+func (f *file) mayHaveReturnedAs(name string, ctime int64) bool {
+	if f.wentWithDir && mailmerge.MayBeUploads(f.Name, name, f.Attr) {
+		return false
+	}
+	return f.mayFollow(ctime)
+}
+
 // examine reads a live message if it has the size and the time of a file. Call it before the message can move.
 func (l *lookalikes) examine(path string, st *unix.Stat_t, confirmed func(original *file)) error {
 	s, name := suspect{confirmed: confirmed}, mailmerge.Identity(filepath.Base(path))
 	for _, f := range l.files[sizeAndTime{st.Size, st.Mtim.Nano()}] {
 		if f.Ino == objstore.Ino(st.Ino) || mailmerge.Identity(f.Name) == name {
 			return nil
-		} else if mailmerge.MayBeRenamed(f.Name, name, f.Attr.Mtime) {
+		} else if f.mayHaveReturnedAs(name, st.Ctim.Nano()) {
 			s.originals = append(s.originals, f)
 		}
 	}
@@ -74,28 +84,56 @@ func (l *lookalikes) ignore(found func(*file) bool) {
 	}
 }
 
-// confirm reports each examined message that has the contents of a file.
+// confirm reports each examined message that has the contents of a file. Equal files get one message each.
 func (l *lookalikes) confirm(ctx context.Context) error {
-	digests, err := l.digests(ctx)
+	var originals []*file
+	for _, s := range l.suspects {
+		originals = append(originals, s.originals...)
+	}
+	digests, err := l.digests(ctx, originals)
 	if err != nil {
 		return err
 	}
+	copies := map[*file]int{}
 	for _, s := range l.suspects {
-		if i := slices.IndexFunc(s.originals, func(f *file) bool { return digests[f] == s.digest }); i >= 0 {
-			s.confirmed(s.originals[i])
+		if equal := slices.DeleteFunc(slices.Clone(s.originals), func(f *file) bool { return digests[f] != s.digest }); len(equal) > 0 {
+			f := slices.MinFunc(equal, func(a, b *file) int { return cmp.Compare(copies[a], copies[b]) })
+			copies[f]++
+			s.confirmed(f)
+		}
+	}
+	return nil
+}
+
+// joinExpunged calls join for each expunged file that equals a newer one, which may be its restored copy.
+// The files must have been added newest first.
+func (l *lookalikes) joinExpunged(ctx context.Context, join func(older, newer *file)) error {
+	for _, files := range l.files {
+		if !slices.ContainsFunc(files, func(f *file) bool { return !f.wentWithDir && f.Ino != files[0].Ino }) {
+			continue
+		}
+		digests, err := l.digests(ctx, files)
+		if err != nil {
+			return err
+		}
+		newest := map[string]*file{}
+		for _, f := range files {
+			if newer := newest[digests[f]]; newer == nil {
+				newest[digests[f]] = f
+			} else if digests[f] != "" && !f.wentWithDir {
+				join(f, newer)
+			}
 		}
 	}
 	return nil
 }
 
 // digests has "" for an unreadable file, and sets its compareErr.
-func (l *lookalikes) digests(ctx context.Context) (map[*file]string, error) {
+func (l *lookalikes) digests(ctx context.Context, files []*file) (map[*file]string, error) {
 	var inodes []objstore.Ino
 	digests := map[*file]string{}
-	for _, s := range l.suspects {
-		for _, f := range s.originals {
-			digests[f], inodes = "", append(inodes, f.Ino)
-		}
+	for _, f := range files {
+		digests[f], inodes = "", append(inodes, f.Ino)
 	}
 	if s := l.mount.snapshot; s != nil && len(inodes) > 0 {
 		if err := s.Fetch(ctx, inodes); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -54,5 +55,16 @@ func TestUnreadableLookalikeFailsOneFile(t *testing.T) {
 	source.errs[1] = objstore.Unavailable
 	if err := l.confirm(t.Context()); !isOutage(err) {
 		t.Errorf("during an outage: %v, want Unavailable", err)
+	}
+}
+
+func TestMessageFromBeforeAnExpungeIsNoCopy(t *testing.T) {
+	expunged := time.Unix(1790000000, 0)
+	f := &file{}
+	f.Name, f.Deleted = "1.mx,S=4", expunged.UnixNano()
+	for since, want := range map[time.Duration]bool{-time.Hour: false, time.Hour: true} {
+		if got := f.mayHaveReturnedAs("2.mx,S=4", expunged.Add(since).UnixNano()); got != want {
+			t.Errorf("a file that changed %v after the expunge may be its copy: %v", since, got)
+		}
 	}
 }

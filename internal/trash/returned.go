@@ -155,13 +155,18 @@ func (p *plan) liveCopies(ctx context.Context, files []*file) (map[messageID][]*
 	var oldestSdbox *file
 	names, renamed := map[string]bool{}, newLookalikes(p.Mount)
 	for _, f := range files {
-		if f.isMessage() {
-			names[p.tree.links.identity(f.Name)] = true
-			if f.path() != p.Path {
-				renamed.lookFor(f)
-			}
+		if f.isMessage() && f.path() != p.Path {
+			renamed.lookFor(f)
 		} else if f.isSdboxMessage() {
 			oldestSdbox = f
+		}
+	}
+	if err := renamed.joinExpunged(ctx, p.tree.links.join); err != nil {
+		return nil, err
+	}
+	for _, f := range files {
+		if f.isMessage() {
+			names[p.tree.links.identity(f.Name)] = true
 		}
 	}
 	if len(names) == 0 && oldestSdbox == nil {

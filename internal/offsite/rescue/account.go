@@ -29,7 +29,7 @@ type account struct {
 	removed  bool                   // its name may belong to another person, so target has a new one
 	prepared bool                   // see prepareTarget
 	messages map[string][]*node     // that target and its trash have, by mailmerge.Identity
-	byMtime  map[int64][]*node      // the same messages
+	byMtime  map[int64][]*node      // those of them whose names the replica lacks
 	dirs     map[objstore.Ino]*node // that target has; listed with messages
 
 	missing   []*node          // messages to deliver

@@ -42,7 +42,7 @@ func (a *account) hasMessage(ctx context.Context, n *node) (has bool, err error)
 // hasRenamed compares contents, because Dovecot can rename a message in a move. A damaged file equals no other.
 func (a *account) hasRenamed(ctx context.Context, n *node) (bool, error) {
 	for _, other := range a.byMtime[n.attr.Mtime] {
-		if !isTwin(other.attr, n.attr) || !mailmerge.MayBeRenamed(n.name, other.name, n.attr.Mtime) {
+		if !isTwin(other.attr, n.attr) {
 			continue
 		}
 		var got string
@@ -64,9 +64,13 @@ func (a *account) hasRenamed(ctx context.Context, n *node) (bool, error) {
 func (a *account) indexMessages(ctx context.Context) (err error) {
 	a.dirs, a.byMtime = map[objstore.Ino]*node{}, map[int64][]*node{}
 	a.messages, err = a.listMessages(ctx, a.target, a.dirs)
-	for _, namesakes := range a.messages {
+	inSource := map[string]bool{}
+	for _, n := range a.nodes {
+		inSource[mailmerge.Identity(n.name)] = true
+	}
+	for name, namesakes := range a.messages {
 		for _, n := range namesakes {
-			if n.attr.Mode&objstore.ModeType == objstore.ModeRegular {
+			if !inSource[name] && n.attr.Mode&objstore.ModeType == objstore.ModeRegular {
 				a.byMtime[n.attr.Mtime] = append(a.byMtime[n.attr.Mtime], n)
 			}
 		}

@@ -20,10 +20,13 @@ func TestRenamedMessageIsComparedByContents(t *testing.T) {
 	put(old, "/alice/cur/different", smallBody, 2)
 	put(old, "/alice/cur/damaged", smallBody, 3)
 	put(old, "/alice/cur/uploaded,S=8000", smallBody, 1e9)
+	put(old, "/alice/.Done/cur/4,S=8000", smallBody, 1e9) // for another label
+	put(old, "/alice/cur/moved,S=8000", smallBody, 2e9)
 	live.put("/alice/cur/000") // so that the inode numbers differ
 	put(live, "/alice/.Done/cur/1,W=8000", smallBody, 1)
 	put(live, "/alice/.Done/cur/2,W=8000", strings.ToUpper(smallBody), 2)
 	live.loseSmallBody(put(live, "/alice/.Done/cur/3,W=8000", smallBody, 3))
 	put(live, "/alice/.Done/cur/4,S=8000", smallBody, 1e9)
+	put(live, "/alice/.Done/cur/5,S=8000", smallBody, 2e9)
 	live.want("delivered", live.rescue(old).Delivered, "/alice/cur/different", "/alice/cur/damaged", "/alice/cur/uploaded,S=8000")
 }
