@@ -4,11 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/wait"
 )
 
@@ -16,8 +21,9 @@ import (
 const accountLock = ".pillarbox-restore.lock"
 
 // WithAccountLock calls fn while no other caller on any host has the account's lock. If this process
-// is killed, a child that has inherited the file keeps the lock. Waiting is called before each retry.
+// is killed, a child that has inherited the file keeps the lock. Waiting is called once if the lock is taken.
 func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting func(), fn func(lock *os.File) error) error {
+	waiting = sync.OnceFunc(waiting)
 	return m.inDir(account, func(dir *os.File) error {
 		for {
 			lock, err := tryLock(dir)
@@ -25,13 +31,32 @@ func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting fun
 				return fmt.Errorf("lock the account: %w", err)
 			}
 			if lock != nil {
-				return errors.Join(fn(lock), os.NewSyscallError("remove "+lock.Name(), unix.Unlinkat(int(dir.Fd()), accountLock, 0)), lock.Close())
+				if err = m.removeAbandonedLocks(account); err == nil {
+					err = fn(lock)
+				}
+				return errors.Join(err, os.NewSyscallError("remove "+lock.Name(), unix.Unlinkat(int(dir.Fd()), accountLock, 0)), lock.Close())
 			}
 			waiting()
 			if err := wait.Sleep(ctx, 200*time.Millisecond); err != nil {
 				return err
 			}
 		}
+	})
+}
+
+// removeAbandonedLocks removes the lock files of a killed restore. Dovecot would wait two minutes for each.
+func (m *Mount) removeAbandonedLocks(account string) error {
+	return filepath.WalkDir(account, func(path string, e fs.DirEntry, err error) error {
+		switch {
+		case err != nil: // the restore reports the directories that it needs
+		case e.IsDir() && maildir.IsPart(e.Name()):
+			return filepath.SkipDir
+		case strings.HasSuffix(e.Name(), maildir.LockSuffix):
+			if a, err := attrOf(path); err == nil && a.Mode == unix.S_IFREG|maildir.FlockedMode {
+				return ignoreMissing(m.inDir(filepath.Dir(path), func(dir *os.File) error { return maildir.RemoveIfAbandoned(dir, e.Name()) }))
+			}
+		}
+		return nil
 	})
 }
 

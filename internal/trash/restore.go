@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -30,6 +31,7 @@ type RestoreOptions struct {
 	DryRun      bool
 	DovecotConf string                  // "" for the default configuration
 	Progress    func(done, total int64) // files, of the accounts reached so far
+	Waiting     func(account string)    // another restore has locked the account; may be nil
 }
 
 // Restored is the outcome of Restore. Each Item has the path that it was restored to.
@@ -111,17 +113,11 @@ func (r *restore) fail(dir string, cause error) {
 
 // fromTrash restores the entries of one volume. A refusal does not stop the other accounts.
 func (r *restore) fromTrash(ctx context.Context, t *tree) error {
-	top := t.top
-	if r.refused[top.path] { // this older account must not take the place of the newer one
+	if r.refused[t.top.path] { // this older account must not take the place of the newer one
 		return nil
 	}
-	refuse := func(cause error) error {
-		r.refused[top.path] = true
-		r.fail(top.path, cause)
-		return context.Cause(ctx)
-	}
 	if err := r.checkLeftClosed(ctx, t); err != nil {
-		return refuse(err)
+		return r.refuse(ctx, t, err)
 	}
 	files, dirs := r.selected(t)
 	files, err := r.withoutRestored(ctx, t.volume, files)
@@ -131,7 +127,35 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	if r.noteTrashFolder(t, files); len(files)+len(dirs) == 0 {
 		return nil
 	}
+	account := r.To.Account(t.top.path)
+	if r.DryRun || t.volume == objstore.RootVolume || !exists(account, ".") || !slices.ContainsFunc(files, (*file).holdsMail) {
+		return r.restoreEntries(ctx, t, files, dirs)
+	}
+	waiting := func() {
+		if r.Waiting != nil {
+			r.Waiting(account)
+		}
+	}
+	locked := false
+	err = r.WithAccountLock(ctx, account, waiting, func(*os.File) error {
+		locked = true
+		return r.restoreEntries(ctx, t, files, dirs)
+	})
+	if !locked {
+		return r.refuse(ctx, t, err)
+	}
+	return err
+}
+
+func (r *restore) refuse(ctx context.Context, t *tree, cause error) error {
+	r.refused[t.top.path] = true
+	r.fail(t.top.path, cause)
+	return context.Cause(ctx)
+}
+
+func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, dirs []*directory) error {
 	var doubt error
+	top := t.top
 	top.replaced = top.removed() && exists(top.path, ".") && !isUnfinished(top.path, top.attr) && !isClosed(top.path)
 	hasSuccessor := top.replaced || top.removed() && r.named[top.path]
 	reused := hasSuccessor && r.To.path == ""
@@ -143,18 +167,18 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	r.seq.NeedsSpace = r.held // otherwise each batch frees its entries
 	p, err := r.newPlan(ctx, t, files, dirs)
 	if err != nil {
-		return refuse(err)
+		return r.refuse(ctx, t, err)
 	}
 	if hasReturned && slices.ContainsFunc(p.jobs, func(j *job) bool { return errors.Is(j.err, errDboxConflict) }) {
-		return refuse(fmt.Errorf("the account has returned as of its last removal; the dbox of its removal at %s stays in the trash, because it has the same file names",
+		return r.refuse(ctx, t, fmt.Errorf("the account has returned as of its last removal; the dbox of its removal at %s stays in the trash, because it has the same file names",
 			time.Unix(0, top.deleted).Format(time.DateTime)))
 	}
 	home, err := p.planHome(ctx)
 	if err != nil {
-		return refuse(err)
+		return r.refuse(ctx, t, err)
 	}
 	if err := p.run(ctx, doubt); mailmerge.IsRefusal(err) {
-		return refuse(err)
+		return r.refuse(ctx, t, err)
 	} else if err != nil {
 		return p.explainClosed(err)
 	}

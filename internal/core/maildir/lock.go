@@ -70,7 +70,7 @@ func removeIfStale(dir *os.File, name string) error {
 	if err == nil && time.Since(time.Unix(st.Mtim.Unix())) > StaleLockAge {
 		err = unix.Unlinkat(int(dir.Fd()), name, 0)
 	} else if err == nil && st.Mode == unix.S_IFREG|FlockedMode {
-		err = removeIfAbandoned(dir, name)
+		err = RemoveIfAbandoned(dir, name)
 	}
 	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ESTALE) {
 		return nil
@@ -78,8 +78,8 @@ func removeIfStale(dir *os.File, name string) error {
 	return err
 }
 
-// removeIfAbandoned removes a file with FlockedMode unless its owner is running.
-func removeIfAbandoned(dir *os.File, name string) error {
+// RemoveIfAbandoned removes a file with FlockedMode unless its owner is running.
+func RemoveIfAbandoned(dir *os.File, name string) error {
 	fd, err := unix.Openat(int(dir.Fd()), name, unix.O_WRONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 
 	"pillarbox/internal/core/maildir"
@@ -35,20 +34,10 @@ type dboxMerge struct {
 	locks        []*os.File        // for doveadm
 }
 
-// run locks the account from the comparison to the last import, because doveadm imports duplicates.
+// run needs the account's lock from the comparison to the last import, because doveadm imports duplicates.
 func (d *dboxMerge) run(ctx context.Context, rd *reader) error {
 	d.report.Dbox = true
-	merge := func(old []doveadm.Row) error { return d.merge(ctx, old) }
-	if d.DryRun || d.doubt != nil {
-		return d.withMessages(ctx, rd, merge)
-	}
-	waiting := sync.OnceFunc(func() {
-		d.r.opt.Log.Warn("waiting for another restore of this account, or for its 'doveadm import'", "account", d.snapshot.Path)
-	})
-	return d.Mount.WithAccountLock(ctx, d.snapshot.Path, waiting, func(lock *os.File) error {
-		d.locks = []*os.File{lock}
-		return d.withMessages(ctx, rd, merge)
-	})
+	return d.withMessages(ctx, rd, func(old []doveadm.Row) error { return d.merge(ctx, old) })
 }
 
 // count adds the selected messages to v.

@@ -96,7 +96,7 @@ func (m *merger) entry(ctx context.Context, rd *reader, e rootEntry, path string
 	case err != nil && !missing:
 		return err
 	case e.ino.IsVolumeRoot():
-		if err := m.account(ctx, rd, e, path, missing); err != nil {
+		if err := m.lockedAccount(ctx, rd, e, path, missing); err != nil {
 			return err
 		}
 		failed, err := m.seq.Finish(ctx, m.Folder.Account(path))
@@ -149,7 +149,20 @@ func (m *merger) noteDamage(copied *export.Report) bool {
 	return len(copied.Damaged) > 0
 }
 
-func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path string, missing bool) error {
+// lockedAccount makes the restores of a live account take turns, because each would add the same messages.
+func (m *merger) lockedAccount(ctx context.Context, rd *reader, e rootEntry, path string, missing bool) error {
+	if m.DryRun || missing || rd.target(e.ino, path).Unfinished() {
+		return m.account(ctx, rd, e, path, missing)
+	}
+	account := m.Folder.Account(path)
+	waiting := func() {
+		m.r.opt.Log.Warn("waiting for another restore of this account, or for its 'doveadm import'", "account", account)
+	}
+	return m.Mount.WithAccountLock(ctx, account, waiting, func(lock *os.File) error { return m.account(ctx, rd, e, path, missing, lock) })
+}
+
+// account passes the locks on to doveadm.
+func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path string, missing bool, locks ...*os.File) error {
 	m.r.step("comparing " + e.path)
 	if err := rd.check(e); err != nil {
 		return err
@@ -187,7 +200,7 @@ func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path stri
 	m.r.result.LostFiles += s.Damaged()
 	for _, box := range c.Dboxes {
 		if err == nil {
-			err = (&dboxMerge{merger: m, box: box, snapshot: s, files: files, selected: c.Path, doubt: doubt}).run(ctx, rd)
+			err = (&dboxMerge{merger: m, box: box, snapshot: s, files: files, selected: c.Path, doubt: doubt, locks: locks}).run(ctx, rd)
 		}
 	}
 	if err != nil || doubt != nil {

@@ -1,0 +1,73 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/test/harness"
+)
+
+// forEachRestore calls fn with a command that returns the expunged mail of a new user's folder Work.
+func forEachRestore(t *testing.T, fn func(t *testing.T, home string, command []string)) {
+	s := newBackedUpSiteWithTrash(t)
+	for name, command := range map[string][]string{"backup": s.command("restore"), "trash": {"trash", "restore"}} {
+		t.Run(name, func(t *testing.T) {
+			u := newLayoutUser(t, s.site, "mail_location = maildir:~/mail")
+			c := u.login(t, u.name, nil)
+			fillFolder(t, c, "Work")
+			count := selectBox(t, c, "Work")
+			s.backUp(t)
+			expungeAll(t, c, "Work", 10)
+			fn(t, u.home, append(command, "--dovecot-conf", u.conf, u.home))
+			if got := selectBox(t, c, "Work"); got != count {
+				t.Errorf("the folder has %d messages, want %d", got, count)
+			}
+		})
+	}
+}
+
+func TestMaildirRestoresTakeTurns(t *testing.T) {
+	forEachRestore(t, func(t *testing.T, home string, command []string) {
+		lock, err := os.Create(home + "/.pillarbox-restore.lock")
+		ok(t, "creating the lock", err)
+		defer func() { _ = lock.Close() }()
+		ok(t, "locking", unix.Flock(int(lock.Fd()), unix.LOCK_EX))
+		var restores []*harness.Process
+		for range 2 {
+			p := harness.Daemon(t, exec.Command(harness.Binary(t), command...))
+			harness.Eventually(t, "the restore waits", func() bool { return strings.Contains(p.Log(), "waiting for another restore") })
+			restores = append(restores, p)
+		}
+		if names, err := os.ReadDir(home + "/mail/.Work/cur"); err != nil || len(names) > 0 {
+			t.Errorf("while the account is locked, the folder has %d messages: %v", len(names), err)
+		}
+		ok(t, "unlocking", lock.Close())
+		var output string
+		for _, p := range restores {
+			ok(t, "restoring", p.Wait())
+			output += p.Log()
+		}
+		if counts := regexp.MustCompile(`restored:? [1-9]\d*`).FindAllString(output, -1); len(counts) != 1 {
+			t.Errorf("want mail from one of the restores:\n%s", output)
+		}
+	})
+}
+
+func TestRestoreRemovesTheFolderLockOfAKilledOne(t *testing.T) {
+	forEachRestore(t, func(t *testing.T, home string, command []string) {
+		mkdir(t, home+"/archive", vmailID, 0o700) // Dovecot would end up removing a lock in its own folders
+		lock := home + "/archive/" + maildir.UIDListLock
+		write(t, lock, "", 0o644)
+		ok(t, "marking the lock", unix.Chmod(lock, maildir.FlockedMode))
+		harness.Run(t, command...)
+		if _, err := os.Lstat(lock); !os.IsNotExist(err) {
+			t.Errorf("the lock is still there: %v", err)
+		}
+	})
+}
