@@ -71,3 +71,11 @@ func TestRestoreRemovesTheFolderLockOfAKilledOne(t *testing.T) {
 		}
 	})
 }
+
+func TestTrashRestoreDoesNotListDovecotsLocks(t *testing.T) {
+	home := newTrashSite(t, false).account(t, "example.org", "alice", vmailID)
+	must(t, 0, "sh", "-ec", `cd "$0"; mkdir -p mdbox; touch mailboxes.lock1f2e notes; rm mailboxes.lock1f2e notes`, home)
+	if out := harness.Run(t, "trash", "restore", home); strings.Contains(out, "mailboxes.lock") || !strings.Contains(out, "notes") {
+		t.Errorf("want only the file notes in:\n%s", out)
+	}
+}
