@@ -42,3 +42,11 @@ func TestMountReportsItsOwnFaults(t *testing.T) {
 	session.Follow(func(*objstore.Map) {})
 	harness.Eventually(t, "the failed renewal is known", func() bool { return session.RenewalFailure() != "" })
 }
+
+func TestHealthNamesADeadMount(t *testing.T) {
+	c := newCluster(t, 3)
+	c.healthy(3)
+	point, mount := c.mount("a")
+	mount.Kill()
+	c.awaitText(c.printed("health", "detail", point), "HEALTH_ERR", "mount is not running", "systemctl restart pillarbox-mount")
+}

@@ -87,7 +87,10 @@ func (s *Store) Health(ctx context.Context) (*mon.Status, error) {
 // addMountChecks adds the problems of a mount whose codes have a prefix.
 func addMountChecks(ctx context.Context, st *mon.Status, mount adminapi.Target, prefix string) {
 	own, err := adminapi.Health.Call(ctx, mount, adminapi.None{})
-	if err != nil {
+	if errors.Is(err, fault.NotRunning) {
+		health.Raise(st, errors.New("this host's mount is not running; start it, for example with 'systemctl restart pillarbox-mount'"))
+		return
+	} else if err != nil {
 		health.Raise(st, fmt.Errorf("the state of the mount is unknown: %w", err))
 		return
 	}

@@ -133,8 +133,8 @@ var codes = []section{
 		entries: []entry{{
 			code: objstore.PGAvailability, severity: Err, unconfirmed: Warn,
 			summary: "this host cannot reach all of the store",
-			advice: "Some groups have no leader, so **their accounts are unavailable**. `usage`, `quota ls`, `trash ls` and " +
-				"`trash restore` skip these accounts and exit with 1. Start the down OSDs, or follow the detail. If most " +
+			advice: "Follow the detail. If groups have no leader, **their accounts are unavailable**: start the down OSDs. `usage`, " +
+				"`quota ls`, `trash ls` and `trash restore` skip these accounts and exit with 1. If most " +
 				"replicas are destroyed, see [Permanent loss of quorum](../guides/recovery.md#permanent-loss-of-quorum). The " +
 				"code is a warning if it lasts only seconds.",
 			singleNode: "Read the store's log, check its disk, and restart the store.",
