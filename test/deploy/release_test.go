@@ -55,7 +55,12 @@ func TestWalkthroughUpgrade(t *testing.T) {
 		}
 		w.follow("3. Restart the monitors")
 		harness.Eventually(t, "the new monitors list both mounts", func() bool { return strings.Count(s1.run("pillarbox host ls"), "mount") == 2 })
-		w.follow("4. Restart the OSDs", "5. Reload the mounts", "6. Enable the new formats")
+		w.follow("4. Restart the OSDs", "5. Reload the mounts")
+		// Each command asks a random monitor, which learns of the others' clients with a delay.
+		harness.Eventually(t, "no monitor lists an old mount", func() bool {
+			return !strings.Contains(s1.run("for i in $(seq 20); do pillarbox upgrade /mail; done"), "behind:")
+		})
+		w.follow("6. Enable the new formats")
 	})
 	s1.expectCluster(3, 3)
 	w.follow("How you know that it worked")
