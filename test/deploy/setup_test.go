@@ -290,8 +290,14 @@ func TestSetupConvertsSingleNode(t *testing.T) {
 	mail.deliverDuring(s1, func() { s2.change(strings.Replace(next, "--mount /mail", "", 1)) })
 
 	s1.run("systemctl start pillarbox-backup")
-	for _, from := range []string{"/backup/mail", "/etc/pillarbox/cloud.json"} {
-		s1.run("pillarbox restore --from " + from + withKeys + ` --account example.org/u0 --to /srv/u0
-		diff -r /srv/u0/Maildir/cur /mail/example.org/u0/Maildir/cur; rm -r /srv/u0`)
+	isCurrent := func(from string) bool {
+		s1.run("rm -rf /srv/u0; pillarbox restore --from " + from + withKeys + " --account example.org/u0 --to /srv/u0")
+		out, err := s1.try("diff -r /srv/u0/Maildir/cur /mail/example.org/u0/Maildir/cur || { ls /srv/u0/Maildir/new; exit 1; }")
+		t.Log(out)
+		return err == nil
 	}
+	if !isCurrent("/backup/mail") {
+		t.Error("the backup differs from the account")
+	}
+	harness.Eventually(t, "the last renames are shipped", func() bool { return isCurrent(poolFile) })
 }
