@@ -20,9 +20,12 @@ import (
 // accountLock is a file, because other hosts do not see the lock of a directory.
 const accountLock = ".pillarbox-restore.lock"
 
+const lockPoll = 200 * time.Millisecond
+
 // WithAccountLock calls fn while no other caller on any host has the account's lock. If this process
 // is killed, a child that has inherited the file keeps the lock. Waiting is called once if the lock is taken.
-func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting func(), fn func(lock *os.File) error) error {
+// If the mount loses the lock, it refuses fn's further additions, and fn's context ends.
+func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting func(), fn func(ctx context.Context, lock *os.File) error) error {
 	waiting = sync.OnceFunc(waiting)
 	return m.inDir(account, func(dir *os.File) error {
 		for {
@@ -31,17 +34,48 @@ func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting fun
 				return fmt.Errorf("lock the account: %w", err)
 			}
 			if lock != nil {
-				if err = m.removeAbandonedLocks(account); err == nil {
-					err = fn(lock)
-				}
-				return errors.Join(err, os.NewSyscallError("remove "+lock.Name(), unix.Unlinkat(int(dir.Fd()), accountLock, 0)), lock.Close())
+				return hold(ctx, dir, lock, func(ctx context.Context) error {
+					if err := m.removeAbandonedLocks(account); err != nil {
+						return err
+					}
+					return fn(ctx, lock)
+				})
 			}
 			waiting()
-			if err := wait.Sleep(ctx, 200*time.Millisecond); err != nil {
+			if err := wait.Sleep(ctx, lockPoll); err != nil {
 				return err
 			}
 		}
 	})
+}
+
+// hold calls fn, and then releases the lock. The file of a lost lock stays, because it may have a new owner.
+func hold(ctx context.Context, dir, lock *os.File, fn func(context.Context) error) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for wait.Sleep(ctx, lockPoll) == nil {
+			if err := checkHeld(lock); err != nil {
+				stop(err)
+			}
+		}
+	})
+	err := fn(ctx)
+	stop(nil)
+	watcher.Wait()
+	if lost := checkHeld(lock); lost != nil {
+		_ = lock.Close() // it would repeat the error
+		return lost
+	}
+	return errors.Join(err, os.NewSyscallError("remove "+lock.Name(), unix.Unlinkat(int(dir.Fd()), accountLock, 0)), lock.Close())
+}
+
+// checkHeld relies on the mount, which refuses a stat by the owner of a lost lock.
+func checkHeld(lock *os.File) error {
+	if _, err := lock.Stat(); err != nil {
+		return fmt.Errorf("an outage has ended the lock of %q, and the account may be partly restored; repeat the command: %w", filepath.Dir(lock.Name()), err)
+	}
+	return nil
 }
 
 // removeAbandonedLocks removes the lock files of a killed restore. Dovecot would wait two minutes for each.

@@ -137,7 +137,7 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		}
 	}
 	locked := false
-	err = r.WithAccountLock(ctx, account, waiting, func(*os.File) error {
+	err = r.WithAccountLock(ctx, account, waiting, func(ctx context.Context, _ *os.File) error {
 		locked = true
 		return r.restoreEntries(ctx, t, files, dirs)
 	})

@@ -26,8 +26,10 @@ func quotaSite(t *testing.T, o harness.Options) *site {
 }
 
 // appendMessage uses up the connection if the server refuses the message.
-func appendMessage(c *imapclient.Client, wire []byte) error {
-	cmd := c.Append("INBOX", int64(len(wire)), nil)
+func appendMessage(c *imapclient.Client, wire []byte) error { return appendTo(c, "INBOX", wire) }
+
+func appendTo(c *imapclient.Client, folder string, wire []byte) error {
+	cmd := c.Append(folder, int64(len(wire)), nil)
 	_, writeErr := cmd.Write(wire)
 	closeErr := cmd.Close()
 	_, err := cmd.Wait()

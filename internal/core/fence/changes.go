@@ -35,13 +35,15 @@ func (g *Guard) ChangeData(ctx context.Context, thread uint32, ino objstore.Ino,
 // CreateFunc is cachefs.FS.Create or CreateExempt.
 type CreateFunc func(*cachefs.FS, context.Context, objstore.Create) (objstore.Attr, *cachefs.Handle, error)
 
-// Create creates a regular file, with the flags of open(2).
+// Create creates a regular file, with the flags of open(2). It refuses only a barred process. That one would leave a
+// lock file behind that it cannot write, so that others wait two minutes, or a message that it cannot enter into the index.
 func (g *Guard) Create(ctx context.Context, thread, flags uint32, c objstore.Create, create CreateFunc) (a objstore.Attr, h *cachefs.Handle, err error) {
 	open := func(ctx context.Context, marked objstore.Create) (a objstore.Attr, err error) {
 		a, h, err = create(g.fs, ctx, marked)
 		return a, err
 	}
-	err = g.addName(ctx, thread, c.Parent, func(ctx context.Context) (err error) {
+	check := func() (context.Context, error) { return ctx, g.bars.check(thread, c.Parent.Volume()) }
+	err = g.change(thread, c.Parent.Volume(), check, func(ctx context.Context) (err error) {
 		a, err = g.lockFiles.Create(ctx, thread, flags, c, open)
 		return err
 	})
@@ -50,18 +52,26 @@ func (g *Guard) Create(ctx context.Context, thread, flags uint32, c objstore.Cre
 
 // Link is cachefs.FS.Link for a thread.
 func (g *Guard) Link(ctx context.Context, thread uint32, c objstore.Link) (a objstore.Attr, err error) {
-	err = g.addName(ctx, thread, c.Parent, func(ctx context.Context) (err error) {
+	check := func() (context.Context, error) { return g.checkLink(ctx, thread, c) }
+	err = g.change(thread, c.Parent.Volume(), check, func(ctx context.Context) (err error) {
 		a, err = g.lockFiles.Link(ctx, thread, c)
 		return err
 	})
 	return a, err
 }
 
-// addName refuses only a barred process. It would leave a lock file behind that it cannot write, so
-// that others wait two minutes, or a message that it cannot enter into the index.
-func (g *Guard) addName(ctx context.Context, thread uint32, dir objstore.Ino, run func(context.Context) error) error {
-	return g.change(thread, dir.Volume(), func() (context.Context, error) { return ctx, g.bars.check(thread, dir.Volume()) }, run)
+// checkLink keeps a fenced process from publishing files, which the lock's next owner may have added
+// already. Dovecot is refused only once it is barred, which its next use of the fenced file causes.
+func (g *Guard) checkLink(ctx context.Context, thread uint32, c objstore.Link) (context.Context, error) {
+	v := c.Parent.Volume()
+	if _, tracked := g.files.in(v); !tracked || isLockName(c.Name) || g.callers.Identify(thread).IsDovecot() {
+		return ctx, g.bars.check(thread, v)
+	}
+	pinned := g.fs.Pin(ctx, v) // first, as in checkName
+	return pinned, g.files.check(thread, v, anyFile)
 }
+
+func isLockName(name string) bool { return strings.HasSuffix(name, "lock") }
 
 // Remove unlinks a file.
 func (g *Guard) Remove(ctx context.Context, thread uint32, c objstore.Remove) error {
@@ -86,7 +96,7 @@ func (g *Guard) Rename(ctx context.Context, thread uint32, c objstore.Rename) er
 func (g *Guard) checkName(ctx context.Context, thread uint32, dir objstore.Ino, name string) (context.Context, error) {
 	v := dir.Volume()
 	barred := g.bars.check(thread, v)
-	if _, tracked := g.files.in(v); !tracked && barred == nil || strings.HasSuffix(name, "lock") {
+	if _, tracked := g.files.in(v); !tracked && barred == nil || isLockName(name) {
 		return ctx, nil
 	}
 	pinned := g.fs.Pin(ctx, v) // first, because only this change may reveal that the lease has ended

@@ -21,7 +21,8 @@
 //	                                         account's files
 //
 // The first two extend to the process's descendants. The first and the last exempt the removal of
-// lock files and of certain Maildir messages, so that a failed delivery can roll back.
+// lock files and of certain Maildir messages, so that a failed delivery can roll back. A process
+// with a fenced file also may not link files, unless it is Dovecot or the link is a lock file.
 //
 // # Changes
 //

@@ -128,6 +128,26 @@ func TestFencedFileRestrictsProcessUntilClose(t *testing.T) {
 	})
 }
 
+func TestFencedProcessPublishesNoFile(t *testing.T) {
+	for role, want := range map[caller.Role]error{caller.NotDovecot: objstore.Fenced, caller.Agent: nil} {
+		run(t, func(m *mount) {
+			owner, other := m.host.Start(role), m.host.Start(caller.NotDovecot)
+			f := m.create(owner, top, "staged")
+			link := func(p *callertest.Process, name string) error {
+				_, err := m.Link(m.Context(), p.PID, objstore.Link{Ino: f.Ino(), Parent: top, Name: name})
+				return err
+			}
+			m.want("a link before the loss", link(owner, "a"), nil)
+			m.loseChanges()
+			m.want("a link by the owner", link(owner, "b"), want)
+			m.want("a link of a lock", link(owner, "b.lock"), nil)
+			m.want("a link by another process", link(other, "c"), nil)
+			m.Closed(f, owner.PID)
+			m.want("a link after the close", link(owner, "d"), nil)
+		})
+	}
+}
+
 func TestRefusalKicksOnlyDovecot(t *testing.T) {
 	run(t, func(m *mount) {
 		postfix, lda := m.host.Start(caller.NotDovecot), m.host.Start(caller.Agent)

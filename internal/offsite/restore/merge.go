@@ -158,7 +158,9 @@ func (m *merger) lockedAccount(ctx context.Context, rd *reader, e rootEntry, pat
 	waiting := func() {
 		m.r.opt.Log.Warn("waiting for another restore of this account, or for its 'doveadm import'", "account", account)
 	}
-	return m.Mount.WithAccountLock(ctx, account, waiting, func(lock *os.File) error { return m.account(ctx, rd, e, path, missing, lock) })
+	return m.Mount.WithAccountLock(ctx, account, waiting, func(ctx context.Context, lock *os.File) error {
+		return m.account(ctx, rd, e, path, missing, lock)
+	})
 }
 
 // account passes the locks on to doveadm.
