@@ -159,7 +159,7 @@ func (d *dboxMerge) liveMessages(ctx context.Context) ([]doveadm.Row, error) {
 	if d.gone {
 		return nil, nil
 	}
-	live, err := d.live.Run(ctx, "fetch", "mailbox mailbox-guid uid guid", "all")
+	live, err := d.live.Messages(ctx, d.isLiveFolder)
 	for i, m := range live {
 		live[i].Folder = d.names.Plain(m.Folder)
 	}

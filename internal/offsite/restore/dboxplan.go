@@ -64,6 +64,9 @@ func (d *dboxMerge) hasFolder(plain string) bool {
 	return err == nil
 }
 
+// isLiveFolder takes the user's name for a folder.
+func (d *dboxMerge) isLiveFolder(name string) bool { return d.hasFolder(d.names.Plain(name)) }
+
 // merge plans the additions, and runs the plan.
 func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) (err error) {
 	p := &dboxPlan{dboxMerge: d}
@@ -85,7 +88,7 @@ func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) (err error) {
 // liveFolders returns the plain names of the live box's folders, by GUID.
 func (p *dboxPlan) liveFolders(ctx context.Context) (map[string]string, error) {
 	names := map[string]string{}
-	rows, err := p.live.Status(ctx, "guid", func(name string) bool { return p.hasFolder(p.names.Plain(name)) })
+	rows, err := p.live.Status(ctx, "guid", p.isLiveFolder)
 	for _, f := range rows {
 		names[f.GUID] = p.names.Plain(f.Folder)
 	}
