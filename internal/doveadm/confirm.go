@@ -24,6 +24,7 @@ const (
 var (
 	errNotShown  = errors.New("its folder does not show it")
 	errNotListed = errors.New("the user's folder list lacks its folder")
+	errFewer     = errors.New("doveadm finds")
 )
 
 // Verdict is the outcome of Server.Confirm.
@@ -160,7 +161,7 @@ func (u *User) readFiles(ctx context.Context, name, dir string, files []string) 
 			delete(wanted, r.File)
 		}
 	}
-	if err := u.Read(ctx, shown); err != nil || len(wanted) == 0 {
+	if err := u.ReadRemaining(ctx, name, shown); err != nil || len(wanted) == 0 {
 		return nil, err
 	}
 	hidden = map[string]bool{}
@@ -216,8 +217,40 @@ func (d Runner) Read(ctx context.Context, messages []Row) error {
 		if found, err := d.Run(ctx, "search", Query(batch)...); err != nil {
 			return err
 		} else if len(found) < len(batch) {
-			return fmt.Errorf("doveadm finds only %d of %d messages", len(found), len(batch))
+			return fmt.Errorf("%w only %d of %d messages", errFewer, len(found), len(batch))
 		}
 	}
 	return nil
+}
+
+// ReadRemaining is Read for a live folder. It skips the messages that the user has moved or deleted since their listing.
+func (d Runner) ReadRemaining(ctx context.Context, folder string, messages []Row) error {
+	for batch := range slices.Chunk(messages, uidsPerCommand) { // a move repeats only its batch
+		if err := d.readRemainingBatch(ctx, folder, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d Runner) readRemainingBatch(ctx context.Context, folder string, messages []Row) error {
+	for {
+		cause := d.Read(ctx, messages)
+		if !errors.Is(cause, errFewer) {
+			return cause
+		}
+		rows, err := d.Run(ctx, "search", "mailbox", folder)
+		if err != nil {
+			return errors.Join(cause, err)
+		}
+		shown := map[Row]bool{}
+		for _, r := range rows {
+			shown[r] = true
+		}
+		rest := slices.DeleteFunc(slices.Clone(messages), func(m Row) bool { return !shown[Row{FolderGUID: m.FolderGUID, UID: m.UID}] })
+		if len(rest) == len(messages) {
+			return cause
+		}
+		messages = rest
+	}
 }

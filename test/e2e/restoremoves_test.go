@@ -5,6 +5,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"pillarbox/test/harness"
 )
 
 // hookDoveadm has later commands run a shell script before each doveadm whose arguments match a pattern.
@@ -32,5 +34,26 @@ func TestDboxRestoreFindsMailThatMovesDuringTheListing(t *testing.T) {
 	s.restore(t, "restored 0 messages; already present: 10", "--dovecot-conf", u.conf, u.home)
 	if inbox, work := selectBox(t, c, "INBOX"), selectBox(t, c, "Work"); inbox != 10 || work != 0 {
 		t.Errorf("INBOX has %d messages and Work has %d, want 10 and 0", inbox, work)
+	}
+}
+
+func TestRestoreConfirmsMailThatTheUserMoves(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	for _, format := range []string{"maildir", "mdbox"} {
+		t.Run(format, func(t *testing.T) {
+			u := newLayoutUser(t, s.site, "mail_location = "+format+":~/mail")
+			c := u.login(t, u.name, nil)
+			fillFolder(t, c, "Work")
+			s.backUp(t)
+			expungeAll(t, c, "Work", 10)
+			// Only the live folder has these UIDs. The first three reads each lose a message.
+			u.hookDoveadm(t, `*" text mailbox-guid "*",20"`, `move 1 uid 11:13`)
+			if out, err := exec.Command(harness.Binary(t), s.command("restore", "--dovecot-conf", u.conf, u.home)...).CombinedOutput(); err != nil {
+				t.Errorf("the restore failed: %v\n%s", err, out)
+			}
+			if inbox, work := selectBox(t, c, "INBOX"), selectBox(t, c, "Work"); inbox != 3 || work != 7 {
+				t.Errorf("INBOX has %d messages and Work has %d, want 3 and 7", inbox, work)
+			}
+		})
 	}
 }

@@ -96,7 +96,7 @@ func (p *dboxPlan) confirm(ctx context.Context) error {
 		for _, m := range f.messages {
 			copies := added[m.GUID]
 			if len(copies) == 0 {
-				p.report.fail(p.pathOf(f.target), fmt.Errorf("after 'doveadm import', Dovecot does not show the message with GUID %s", m.GUID))
+				p.report.fail(p.pathOf(f.target), fmt.Errorf("after 'doveadm import', Dovecot does not show the message with GUID %s; the user may have just deleted it", m.GUID))
 				continue
 			}
 			i := max(0, slices.IndexFunc(copies, func(c doveadm.Row) bool { return c.Folder == f.target }))
@@ -106,7 +106,7 @@ func (p *dboxPlan) confirm(ctx context.Context) error {
 		}
 	}
 	for _, folder := range slices.Sorted(maps.Keys(byFolder)) {
-		if err := p.live.Read(ctx, byFolder[folder]); err != nil {
+		if err := p.live.ReadRemaining(ctx, p.names.Name(folder), byFolder[folder]); err != nil {
 			p.report.fail(p.pathOf(folder), fmt.Errorf("its mail is imported, but Dovecot cannot fetch it: %w", err))
 			p.seq.Unconfirmed(p.snapshot.Path)
 			continue
