@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -73,24 +72,18 @@ func workFiles(s *grownServer, user string) int {
 
 // stallRestore freezes a server when its restore has added a message to Work, or is about to import into an mdbox.
 func (g *grownSite) stallRestore(s *grownServer, user string, args []string) (_ *harness.Process, thaw func()) {
-	program, err := exec.LookPath("doveadm")
-	ok(g.t, "finding doveadm", err)
-	bin := newBase(g.t)
-	write(g.t, bin+"/doveadm", fmt.Sprintf(`#!/bin/sh
-case "$*" in *" import "*) touch %[1]s/paused; while [ -e %[1]s/paused ]; do sleep 0.1; done; esac
-exec %[2]s "$@"
-`, bin, program), 0o755)
+	paused := newBase(g.t) + "/paused"
 	cmd := g.Net.Host(s.name).Command(append([]string{g.Program}, args...)...)
-	cmd.Env = append(os.Environ(), "PILLARBOX_CONF="+g.Admin, "PATH="+bin+":"+os.Getenv("PATH"))
+	cmd.Env = append(os.Environ(), "PILLARBOX_CONF="+g.Admin, "PATH="+pauseImports(g.t, paused))
 	s.line.SetRoundTrip(20 * time.Millisecond) // with a reader on s1, each link waits for the network
 	defer s.line.SetRoundTrip(0)
 	p := harness.Daemon(g.t, cmd)
-	for !exists(bin+"/paused") && workFiles(g.servers["s1"], user) == 0 {
+	for !exists(paused) && workFiles(g.servers["s1"], user) == 0 {
 		if time.Sleep(time.Millisecond); p.Exited() {
 			g.t.Fatalf("the restore has ended before the pause:\n%s", p.Log())
 		}
 	}
 	thaw = g.freeze(s.name)
-	ok(g.t, "continuing the import", os.RemoveAll(bin+"/paused"))
+	ok(g.t, "continuing the import", os.RemoveAll(paused))
 	return p, thaw
 }

@@ -29,15 +29,8 @@ func TestDboxRestoresTakeTurns(t *testing.T) {
 	fillFolder(t, c, "Work")
 	s.backUp(t)
 
-	program, err := exec.LookPath("doveadm")
-	ok(t, "finding doveadm", err)
-	bin, temp, paused := s.base+"/bin", s.base+"/temp", s.base+"/paused"
-	mkdir(t, bin, 0, 0o755)
+	temp, paused := s.base+"/temp", s.base+"/paused"
 	mkdir(t, temp, 0, 0o755)
-	write(t, bin+"/doveadm", fmt.Sprintf(`#!/bin/sh
-case "$*" in *" import "*) touch %[1]s; while [ -e %[1]s ]; do sleep 0.1; done; esac
-exec %[2]s "$@"
-`, paused, program), 0o755)
 	start := func(path string) *harness.Process {
 		cmd := exec.Command(harness.Binary(t), s.command("restore", "--dovecot-conf", u.conf, u.home)...)
 		cmd.Env = append(os.Environ(), "TMPDIR="+temp, "PATH="+path)
@@ -45,7 +38,7 @@ exec %[2]s "$@"
 	}
 	for _, kill := range []bool{false, true} {
 		expungeAll(t, c, "Work", 10)
-		first := start(bin + ":" + os.Getenv("PATH"))
+		first := start(pauseImports(t, paused))
 		harness.Eventually(t, "the import begins", func() bool { return exists(paused) })
 		if kill {
 			ok(t, "killing the restore, but not its child", first.Cmd.Process.Kill())

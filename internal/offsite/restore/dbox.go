@@ -48,11 +48,11 @@ func (d *dboxMerge) count(ctx context.Context, rd *reader, v *Version) error {
 		if len(d.report.Failed) > 0 {
 			return fmt.Errorf("%q: %w", d.report.Failed[0].Path, errDataMissing)
 		}
-		live, err := d.liveMessages(ctx)
+		live, err := d.listLive(ctx, old)
 		if err != nil {
 			return err
 		}
-		missing, present := d.compare(old, live)
+		missing, present := d.compare(old, live.Messages)
 		v.Messages += present
 		for _, messages := range missing {
 			v.Messages, v.Missing = v.Messages+len(messages), v.Missing+len(messages)
@@ -154,14 +154,21 @@ func (d *dboxMerge) isUnindexed(m doveadm.Row) bool {
 	return err == nil && live.Size() == old.Size() && live.ModTime().Equal(old.ModTime())
 }
 
-// liveMessages lists the user's messages, with the plain names of their folders.
-func (d *dboxMerge) liveMessages(ctx context.Context) ([]doveadm.Row, error) {
+// listLive lists the user's folders and messages, with the plain names of the folders.
+// The number of copies is exact for each message that has several in old.
+func (d *dboxMerge) listLive(ctx context.Context, old []doveadm.Row) (doveadm.Listing, error) {
 	if d.gone {
-		return nil, nil
+		return doveadm.Listing{}, nil
 	}
-	live, err := d.live.Messages(ctx, d.isLiveFolder)
-	for i, m := range live {
-		live[i].Folder = d.names.Plain(m.Folder)
+	hasCopies := map[string]bool{}
+	for _, m := range old {
+		_, hasCopies[m.GUID] = hasCopies[m.GUID]
+	}
+	live, err := d.live.List(ctx, d.isLiveFolder, hasCopies)
+	for _, rows := range [][]doveadm.Row{live.Folders, live.Messages} {
+		for i, r := range rows {
+			rows[i].Folder = d.names.Plain(r.Folder)
+		}
 	}
 	return live, err
 }

@@ -78,15 +78,15 @@ func (p *dboxPlan) importFolder(ctx context.Context, f *dboxFolder) error {
 
 // confirm reports the imported messages that the user can read. She may have moved some already.
 func (p *dboxPlan) confirm(ctx context.Context) error {
-	live, err := p.liveMessages(ctx)
+	live, err := p.listLive(ctx, nil)
 	if err != nil {
 		return err
 	}
 	known, added := map[doveadm.Row]bool{}, map[string][]doveadm.Row{}
-	for _, m := range p.before {
+	for _, m := range p.before.Messages {
 		known[m] = true
 	}
-	for _, m := range live {
+	for _, m := range live.Messages {
 		if !known[m] {
 			added[m.GUID] = append(added[m.GUID], m)
 		}

@@ -40,7 +40,7 @@ type dboxFolder struct {
 type dboxPlan struct {
 	*dboxMerge
 	folders    []*dboxFolder
-	before     []doveadm.Row // the live messages
+	before     doveadm.Listing // of the live box
 	mail       quota.Amount
 	source     doveadm.Runner // reads the copy as the import does
 	unreadable int
@@ -70,10 +70,10 @@ func (d *dboxMerge) isLiveFolder(name string) bool { return d.hasFolder(d.names.
 // merge plans the additions, and runs the plan.
 func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) (err error) {
 	p := &dboxPlan{dboxMerge: d}
-	if p.before, err = d.liveMessages(ctx); err != nil {
+	if p.before, err = d.listLive(ctx, old); err != nil {
 		return err
 	}
-	missing, present := d.compare(old, p.before)
+	missing, present := d.compare(old, p.before.Messages)
 	d.report.Present += present
 	if err := p.addFolders(ctx, old, missing); err != nil {
 		return err
@@ -85,20 +85,10 @@ func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) (err error) {
 	return d.seq.Run(ctx, d.snapshot.Path, d.doubt, mailmerge.Plan{Need: need, Check: p.check, Apply: p.apply, Confirm: p.confirm})
 }
 
-// liveFolders returns the plain names of the live box's folders, by GUID.
-func (p *dboxPlan) liveFolders(ctx context.Context) (map[string]string, error) {
-	names := map[string]string{}
-	rows, err := p.live.Status(ctx, "guid", p.isLiveFolder)
-	for _, f := range rows {
-		names[f.GUID] = p.names.Plain(f.Folder)
-	}
-	return names, err
-}
-
 func (p *dboxPlan) addFolders(ctx context.Context, old []doveadm.Row, missing map[string][]doveadm.Row) error {
-	live, err := p.liveFolders(ctx)
-	if err != nil {
-		return err
+	live := map[string]string{} // by GUID
+	for _, f := range p.before.Folders {
+		live[f.GUID] = f.Folder
 	}
 	earlier, err := p.staged.Run(ctx, "mailbox status", "guid", "*")
 	if err != nil {
@@ -162,7 +152,7 @@ func (p *dboxPlan) check(ctx context.Context) error {
 				"run \"doveadm force-resync -u USER '*'\" and repeat the command", p.pathOf(f.name))
 		}
 		if f.lost != nil && p.hasFolder(f.name) {
-			used := slices.ContainsFunc(p.before, func(m doveadm.Row) bool { return m.Folder == f.name })
+			used := slices.ContainsFunc(p.before.Messages, func(m doveadm.Row) bool { return m.Folder == f.name })
 			if err := f.lost.CheckRights(ctx, !used); err != nil {
 				return err
 			}
