@@ -20,19 +20,22 @@ type lookalikes struct {
 	mount    *Mount
 	files    map[sizeAndTime][]*file
 	suspects []suspect
+	doubtful map[*file]string // a live message that is either the file's copy or another upload
 }
 
 type sizeAndTime struct{ size, mtime int64 }
 
 // suspect is a live message that may be a copy of one of some files.
 type suspect struct {
+	path      string
 	digest    string
 	originals []*file
+	uploads   []*file // equal contents would not prove that it is their copy
 	confirmed func(original *file)
 }
 
 func newLookalikes(m *Mount) *lookalikes {
-	return &lookalikes{mount: m, files: map[sizeAndTime][]*file{}}
+	return &lookalikes{mount: m, files: map[sizeAndTime][]*file{}, doubtful: map[*file]string{}}
 }
 
 func (l *lookalikes) lookFor(f *file) {
@@ -51,15 +54,17 @@ func (f *file) mayHaveReturnedAs(name string, ctime int64) bool {
 
 // examine reads a live message if it has the size and the time of a file. Call it before the message can move.
 func (l *lookalikes) examine(path string, st *unix.Stat_t, confirmed func(original *file)) error {
-	s, name := suspect{confirmed: confirmed}, mailmerge.Identity(filepath.Base(path))
+	s, name := suspect{path: path, confirmed: confirmed}, mailmerge.Identity(filepath.Base(path))
 	for _, f := range l.files[sizeAndTime{st.Size, st.Mtim.Nano()}] {
 		if f.Ino == objstore.Ino(st.Ino) || mailmerge.Identity(f.Name) == name {
 			return nil
 		} else if f.mayHaveReturnedAs(name, st.Ctim.Nano()) {
 			s.originals = append(s.originals, f)
+		} else if f.mayFollow(st.Ctim.Nano()) {
+			s.uploads = append(s.uploads, f)
 		}
 	}
-	if len(s.originals) == 0 || st.Mode&unix.S_IFMT != unix.S_IFREG {
+	if len(s.originals)+len(s.uploads) == 0 || st.Mode&unix.S_IFMT != unix.S_IFREG {
 		return nil
 	}
 	h := sha256.New()
@@ -88,7 +93,7 @@ func (l *lookalikes) ignore(found func(*file) bool) {
 func (l *lookalikes) confirm(ctx context.Context) error {
 	var originals []*file
 	for _, s := range l.suspects {
-		originals = append(originals, s.originals...)
+		originals = append(append(originals, s.originals...), s.uploads...)
 	}
 	digests, err := l.digests(ctx, originals)
 	if err != nil {
@@ -100,6 +105,12 @@ func (l *lookalikes) confirm(ctx context.Context) error {
 			f := slices.MinFunc(equal, func(a, b *file) int { return cmp.Compare(copies[a], copies[b]) })
 			copies[f]++
 			s.confirmed(f)
+			continue
+		}
+		for _, f := range s.uploads {
+			if digests[f] == s.digest {
+				l.doubtful[f] = s.path
+			}
 		}
 	}
 	return nil

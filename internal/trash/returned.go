@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 const (
 	noteInDeletedFolder = "skipped messages that stayed in another folder until it was deleted; they return with that folder, or by the paths of their files"
 	noteCopies          = "some messages of a deleted folder are also in another folder; they return because the folder still had them when its deletion began, or up to 10 seconds earlier"
+	noteMayBeUpload     = "%q returns although it equals %q, which may be an upload for another label; if that file came from an earlier restore, delete one of them"
 )
 
 // messageID identifies a message in any folder: by its Maildir name and size, or by its sdbox GUID.
@@ -52,7 +54,8 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 	if p.snapshot != nil || p.To.IsSet() || p.tree.volume == objstore.RootVolume {
 		return nil, nil
 	}
-	live, err := p.liveCopies(ctx, files)
+	renamed := newLookalikes(p.Mount)
+	live, err := p.liveCopies(ctx, files, renamed)
 	if err != nil {
 		return nil, err
 	}
@@ -91,6 +94,8 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 		} else {
 			if f.wentWithDir && len(copies) > 0 {
 				p.note(noteCopies)
+			} else if other := renamed.doubtful[f]; other != "" {
+				p.note(fmt.Sprintf(noteMayBeUpload, f.path(), other))
 			}
 			live[id] = append(copies, &liveCopy{folder: folder, ino: f.Ino, changed: math.MaxInt64, entry: f})
 		}
@@ -151,9 +156,9 @@ func (p *plan) standsFor(c *liveCopy, f *file) bool {
 }
 
 // liveCopies lists the messages of the account that may be copies of some files, which come newest first.
-func (p *plan) liveCopies(ctx context.Context, files []*file) (map[messageID][]*liveCopy, error) {
+func (p *plan) liveCopies(ctx context.Context, files []*file, renamed *lookalikes) (map[messageID][]*liveCopy, error) {
 	var oldestSdbox *file
-	names, renamed := map[string]bool{}, newLookalikes(p.Mount)
+	names := map[string]bool{}
 	for _, f := range files {
 		if f.isMessage() && f.path() != p.Path {
 			renamed.lookFor(f)

@@ -179,6 +179,8 @@ func TestSeparateUploadsReturnToTheirFolders(t *testing.T) {
 	s.restore(t, "would restore 2 messages,", "--dry-run", top)
 	for _, folder := range []string{"/.Home", "/.Work"} {
 		s.restore(t, "would restore 1 message,", "--dry-run", top+folder)
+		// Nothing shows whether the renamed message is another upload, so the admin has to decide.
+		wantOutput(t, false, fmt.Sprintf("returns although it equals \"%s/.", top), "trash", "restore", "--dry-run", top+folder)
 		wantOutput(t, false, "files restored: 1", "trash", "restore", top+folder)
 	}
 }
