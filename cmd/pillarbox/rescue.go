@@ -42,6 +42,7 @@ func rescueCommand() *cli.Command {
 				return query(c, sel, func(s *admin.Store, ctx context.Context) (*rescue.Report, error) {
 					return s.Rescue(ctx, c.Args().Slice(), store.Stack, rescue.Options{
 						DryRun: c.Bool("dry-run"), Deleted: c.Bool("deleted"), Mount: c.String("mount"), DovecotConf: c.String("dovecot-conf"), Progress: progress,
+						Waiting: warnOfLock(c),
 					})
 				})
 			})

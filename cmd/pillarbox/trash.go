@@ -117,9 +117,7 @@ func restoreTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 	opt := trash.RestoreOptions{
 		Period: p, To: to, KeepDeleted: c.Bool("keep-deleted-flag"), AllFiles: c.Bool("all-files"), DryRun: c.Bool("dry-run"), DovecotConf: c.String("dovecot-conf"),
 		Progress: func(done, total int64) { bar.show("restoring", done, total) },
-		Waiting: func(account string) {
-			warningLog(c).Warn("waiting for another restore of this account", "account", account)
-		},
+		Waiting:  warnOfLock(c),
 	}
 	r, err := m.Restore(c.Context, opt)
 	bar.close()
@@ -211,4 +209,10 @@ func purgeTrash(c *cli.Context, m *trash.Mount, p trash.Period) error {
 		verb = "to purge"
 	}
 	return showf(c, purged, "files %s: %s\n", verb, amount)
+}
+
+func warnOfLock(c *cli.Context) func(account string) {
+	return func(account string) {
+		warningLog(c).Warn("waiting for another restore of this account", "account", account)
+	}
 }

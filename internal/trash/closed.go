@@ -31,6 +31,8 @@ const NoteClosed = "Dovecot cannot open a removed account until all of it is bac
 
 func isClosed(path string) bool { return belongsToRoot(path, closedMode) }
 
+func isClosedByBackup(path string) bool { return belongsToRoot(path, lostgroup.DefersMode|0o700) }
+
 func belongsToRoot(path string, mode uint32) bool {
 	a, err := attrOf(path)
 	return err == nil && a.Uid == 0 && a.Mode&^unix.S_ISGID == objstore.ModeDir|mode

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/accountlock"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
@@ -140,7 +141,7 @@ func isUnfinished(path string, like objstore.Attr) bool {
 		return false
 	}
 	entries, err := os.ReadDir(path)
-	return err == nil && len(entries) == 0
+	return err == nil && accountlock.IsAlone(entries)
 }
 
 // makeLike creates nested directories with the owner and mode of the existing one.

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -73,7 +72,7 @@ func (m *Mount) readSelection(ctx context.Context, dir, name string) (s selectio
 
 // checkLeftClosed refuses a restore that would open a directory before all of it is back.
 func (r *restore) checkLeftClosed(ctx context.Context, t *tree) error {
-	if t.volume != objstore.RootVolume && !r.To.IsSet() && belongsToRoot(t.top.path, lostgroup.DefersMode|0o700) {
+	if t.volume != objstore.RootVolume && !r.To.IsSet() && isClosedByBackup(t.top.path) {
 		return errors.New("an unfinished 'pillarbox restore' from a backup keeps the account closed; repeat that command first")
 	}
 	for _, d := range append([]*directory{t.top}, t.dirs...) {

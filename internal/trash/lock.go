@@ -2,80 +2,55 @@ package trash
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/accountlock"
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/core/wait"
 )
 
-// accountLock is a file, because other hosts do not see the lock of a directory.
-const accountLock = ".pillarbox-restore.lock"
-
-const lockPoll = 200 * time.Millisecond
-
-// WithAccountLock calls fn while no other caller on any host has the account's lock. If this process
-// is killed, a child that has inherited the file keeps the lock. Waiting is called once if the lock is taken.
-// If the mount loses the lock, it refuses fn's further additions, and fn's context ends.
+// WithAccountLock is accountlock.With for an account on the mount.
 func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting func(), fn func(ctx context.Context, lock *os.File) error) error {
-	waiting = sync.OnceFunc(waiting)
 	return m.inDir(account, func(dir *os.File) error {
-		for {
-			lock, err := tryLock(dir)
-			if err != nil {
-				return fmt.Errorf("lock the account: %w", err)
-			}
-			if lock != nil {
-				return hold(ctx, dir, lock, func(ctx context.Context) error {
-					if err := m.removeAbandonedLocks(account); err != nil {
-						return err
-					}
-					return fn(ctx, lock)
-				})
-			}
-			waiting()
-			if err := wait.Sleep(ctx, lockPoll); err != nil {
+		return accountlock.With(ctx, dir, waiting, func(ctx context.Context, lock *os.File) error {
+			if err := m.removeAbandonedLocks(account); err != nil {
 				return err
 			}
-		}
+			return fn(ctx, lock)
+		})
 	})
 }
 
-// hold calls fn, and then releases the lock. The file of a lost lock stays, because it may have a new owner.
-func hold(ctx context.Context, dir, lock *os.File, fn func(context.Context) error) error {
-	ctx, stop := context.WithCancelCause(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		for wait.Sleep(ctx, lockPoll) == nil {
-			if err := checkHeld(lock); err != nil {
-				stop(err)
-			}
+func (r *restore) withLock(ctx context.Context, account string, fn func(context.Context) error) error {
+	waiting := func() {
+		if r.Waiting != nil {
+			r.Waiting(account)
 		}
-	})
-	err := fn(ctx)
-	stop(nil)
-	watcher.Wait()
-	if lost := checkHeld(lock); lost != nil {
-		_ = lock.Close() // it would repeat the error
-		return lost
 	}
-	return errors.Join(err, os.NewSyscallError("remove "+lock.Name(), unix.Unlinkat(int(dir.Fd()), accountLock, 0)), lock.Close())
+	return r.WithAccountLock(ctx, account, waiting, func(ctx context.Context, _ *os.File) error { return fn(ctx) })
 }
 
-// checkHeld relies on the mount, which refuses a stat by the owner of a lost lock.
-func checkHeld(lock *os.File) error {
-	if _, err := lock.Stat(); err != nil {
-		return fmt.Errorf("an outage has ended the lock of %q, and the account may be partly restored; repeat the command: %w", filepath.Dir(lock.Name()), err)
+// applyToNewAccount creates a removed account, locks it, and applies the plan. It refuses an
+// account that has got mail since the plan, because that may be the same mail.
+func (p *plan) applyToNewAccount(ctx context.Context) error {
+	top := p.tree.top
+	if top.missing = true; p.ensure(ctx, top) != nil {
+		return p.apply(ctx) // it reports that error for each file
 	}
-	return nil
+	return p.withLock(ctx, top.path, func(ctx context.Context) error {
+		mail, err := mailChangedSince(ctx, top.path, 0)
+		switch {
+		case err != nil:
+			return err
+		case len(mail) > 0 || isClosedByBackup(top.path) || isClosed(top.path) != (p.closed[top.path] != nil):
+			return accountlock.ErrChanged
+		}
+		return p.apply(ctx)
+	})
 }
 
 // removeAbandonedLocks removes the lock files of a killed restore. Dovecot would wait two minutes for each.
@@ -92,24 +67,4 @@ func (m *Mount) removeAbandonedLocks(account string) error {
 		}
 		return nil
 	})
-}
-
-// tryLock returns nil if another process holds the lock, or has just removed its file.
-func tryLock(dir *os.File) (*os.File, error) {
-	lock, err := openAt(dir, accountLock, unix.O_CREAT|unix.O_RDONLY, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	var held, named unix.Stat_t
-	if err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
-		err = errors.Join(unix.Fstat(int(lock.Fd()), &held), unix.Fstatat(int(dir.Fd()), accountLock, &named, unix.AT_SYMLINK_NOFOLLOW))
-	}
-	if err == nil && held.Ino == named.Ino {
-		return lock, nil
-	}
-	if errors.Is(err, unix.EWOULDBLOCK) || isMissing(err) {
-		err = nil
-	}
-	_ = lock.Close() // it was not written
-	return nil, err
 }

@@ -75,7 +75,7 @@ func (s *Sequence) PlanMerge(ctx context.Context, c *Comparison, opt RestoreOpti
 
 // Run takes the result of CheckOwner. A dry run also reads the sender and subject of each message.
 func (m *Merge) Run(ctx context.Context, doubt error) (Restored, error) {
-	err := m.plan.run(ctx, doubt)
+	err := m.plan.run(ctx, doubt, (*plan).apply)
 	return m.plan.result, err
 }
 

@@ -117,7 +117,7 @@ func (r *restore) planFile(f *file) error {
 	return nil
 }
 
-func (p *plan) run(ctx context.Context, doubt error) error {
+func (p *plan) run(ctx context.Context, doubt error, apply func(*plan, context.Context) error) error {
 	var need quota.Amount
 	for _, j := range p.jobs {
 		if j.err == nil {
@@ -125,7 +125,9 @@ func (p *plan) run(ctx context.Context, doubt error) error {
 		}
 	}
 	need.Files += uint64(len(p.newDirs()))
-	return p.seq.Run(ctx, p.target, doubt, mailmerge.Plan{Need: need, Check: p.check, Apply: p.apply, Confirm: p.confirm})
+	return p.seq.Run(ctx, p.target, doubt, mailmerge.Plan{
+		Need: need, Check: p.check, Apply: func(ctx context.Context) error { return apply(p, ctx) }, Confirm: p.confirm,
+	})
 }
 
 // mail returns the jobs that add mail and have not failed.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
+	"pillarbox/internal/accountlock"
 	"pillarbox/internal/audit"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/objstore"
@@ -128,18 +128,15 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		return nil
 	}
 	account := r.To.Account(t.top.path)
-	if r.DryRun || t.volume == objstore.RootVolume || !exists(account, ".") || !slices.ContainsFunc(files, (*file).holdsMail) {
-		return r.restoreEntries(ctx, t, files, dirs)
-	}
-	waiting := func() {
-		if r.Waiting != nil {
-			r.Waiting(account)
-		}
+	if r.DryRun || t.volume == objstore.RootVolume || !slices.ContainsFunc(files, (*file).holdsMail) {
+		return r.restoreEntries(ctx, t, files, dirs, (*plan).apply)
+	} else if !exists(account, ".") {
+		return r.restoreEntries(ctx, t, files, dirs, (*plan).applyToNewAccount)
 	}
 	locked := false
-	err = r.WithAccountLock(ctx, account, waiting, func(ctx context.Context, _ *os.File) error {
+	err = r.withLock(ctx, account, func(ctx context.Context) error {
 		locked = true
-		return r.restoreEntries(ctx, t, files, dirs)
+		return r.restoreEntries(ctx, t, files, dirs, (*plan).apply)
 	})
 	if !locked {
 		return r.refuse(ctx, t, err)
@@ -153,7 +150,7 @@ func (r *restore) refuse(ctx context.Context, t *tree, cause error) error {
 	return context.Cause(ctx)
 }
 
-func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, dirs []*directory) error {
+func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, dirs []*directory, apply func(*plan, context.Context) error) error {
 	var doubt error
 	top := t.top
 	top.replaced = top.removed() && exists(top.path, ".") && !isUnfinished(top.path, top.attr) && !isClosed(top.path)
@@ -177,7 +174,7 @@ func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, di
 	if err != nil {
 		return r.refuse(ctx, t, err)
 	}
-	if err := p.run(ctx, doubt); mailmerge.IsRefusal(err) {
+	if err := p.run(ctx, doubt, apply); mailmerge.IsRefusal(err) || errors.Is(err, accountlock.ErrChanged) {
 		return r.refuse(ctx, t, err)
 	} else if err != nil {
 		return p.explainClosed(err)

@@ -22,7 +22,18 @@ func TestGrownSiteStalledRestoreAddsNothing(t *testing.T) {
 	g := startGrownSite(t.Context(), t, grownOptions{})
 	s1, s2 := g.servers["s1"], g.servers["s2"]
 	backup := g.withAccess("restore", "--from", g.backups)
-	for user, command := range map[string][]string{"frank@example.org": backup, "grace@example.org": {"trash", "restore"}, mdboxUser: backup} {
+	for _, c := range []struct {
+		user    string
+		command []string
+		removed bool
+	}{
+		{"frank@example.org", backup, false},
+		{"grace@example.org", []string{"trash", "restore"}, false},
+		{mdboxUser, backup, false},
+		{"heidi@example.org", backup, true},
+		{"ivan@example.org", []string{"trash", "restore"}, true},
+	} {
+		user, command := c.user, c.command
 		if user != mdboxUser {
 			g.addAccount(user)
 		}
@@ -37,7 +48,11 @@ func TestGrownSiteStalledRestoreAddsNothing(t *testing.T) {
 			}
 		})
 		g.wantBackup()
-		session(func(c *imapclient.Client) { expungeAll(t, c, "Work", messages) })
+		if c.removed {
+			ok(t, "removing the account", os.RemoveAll(s1.home(user)))
+		} else {
+			session(func(c *imapclient.Client) { expungeAll(t, c, "Work", messages) })
+		}
 
 		on := func(s *grownServer) []string {
 			return slices.Concat(command, []string{"--dovecot-conf", s.dovecot.conf, s.home(user)})

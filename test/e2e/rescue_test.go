@@ -1,6 +1,11 @@
 package e2e
 
 import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,4 +71,58 @@ func TestRescueSkipsMailRenamedByDovecot(t *testing.T) {
 	if inbox, done := selectBox(t, c, "INBOX"), selectBox(t, c, "Done"); inbox != 0 || done != 4 {
 		t.Errorf("INBOX has %d messages and Done has %d, want 0 and 4", inbox, done)
 	}
+}
+
+// TestRescueAndRestoreAddEachMessageOnce runs a restore while a rescue waits for the account, and while one is stalled.
+func TestRescueAndRestoreAddEachMessageOnce(t *testing.T) {
+	harness.Long(t)
+	const messages = 300
+	s := newTrashSite(t, true)
+	harness.Run(t, "trash", "set", "--conf", s.conf, "--yes", s.mail, "off")
+	u, backups, copied := newLayoutUser(t, s.site, "mail_location = maildir:~/mail"), t.TempDir(), s.base+"/copy"
+	c := u.login(t, u.name, nil)
+	ok(t, "CREATE", c.Create("Work", nil).Wait())
+	for i := range messages {
+		putMessage(t, fmt.Sprintf("%s/mail/.Work/cur/1790000000.M%dP1.mx:2,", u.home, i), fmt.Sprintf("Subject: %d\n\ntext\n", i), time.Now())
+	}
+	harness.Run(t, "backup", "--conf", s.conf, "--key-file", s.keys, "--work-dir", s.base+"/work", "--to", backups)
+	harness.Run(t, "restore", "--key-file", s.keys, "--from", backups, "--data", copied)
+	a := removedAccount{u, messages, []string{"restore", "--key-file", s.keys, "--from", backups, "--dovecot-conf", u.conf, u.home}}
+	rescue := []string{"rescue", "--conf", s.conf, "--key-file", s.keys, "--deleted", copied}
+	loseMail := func() {
+		expungeAll(t, c, "Work", messages)
+		harness.Eventually(t, "the old inodes are purged", func() bool {
+			return strings.Contains(harness.Run(t, slices.Insert(slices.Clone(rescue), 1, "--dry-run")...), fmt.Sprint(messages, " messages"))
+		})
+	}
+	hasMail := func() bool {
+		names, _ := filepath.Glob(u.home + "/mail/.Work/cur/[0-9]*") // the pattern is valid
+		return len(names) > 0
+	}
+
+	loseMail()
+	restoring := harness.Daemon(t, exec.Command(harness.Binary(t), a.command...))
+	restoring.FreezeWhen("the restore adds a message", hasMail)
+	rescuing := harness.Daemon(t, exec.Command(harness.Binary(t), rescue...))
+	rescuing.Await("the rescue waits", func() bool { return strings.Contains(rescuing.Log(), "waiting for another restore") })
+	restoring.Thaw()
+	ok(t, "restoring", restoring.Wait())
+	if err := rescuing.Wait(); err != nil || !strings.Contains(rescuing.Log(), "0 messages delivered") {
+		t.Errorf("the waiting rescue ends with %v:\n%s", err, rescuing.Log())
+	}
+	a.wantEachMessageOnce(t)
+
+	loseMail()
+	rescuing = harness.Daemon(t, exec.Command(harness.Binary(t), rescue...))
+	for !hasMail() && !rescuing.Exited() { // a frozen client would delay this listing until its lease ends
+		time.Sleep(time.Millisecond)
+	}
+	rescuing.Freeze()
+	harness.Run(t, a.command...)
+	a.moveWork(t)
+	rescuing.Thaw()
+	if err := rescuing.Wait(); err == nil || !strings.Contains(rescuing.Log(), "an outage has ended the lock") {
+		t.Errorf("the stalled rescue ends with %v:\n%s", err, rescuing.Log())
+	}
+	a.wantEachMessageOnce(t)
 }

@@ -2,6 +2,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/accountlock"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
@@ -32,6 +34,7 @@ type Report struct {
 type Options struct {
 	Quota    bool              // the copy replaces an account, and gets its quota
 	Progress func(files int64) // may be nil
+	Waiting  func()            // may be nil; another restore has the target's lock
 	Copied   func() error      // may be nil; runs after the last file, while the target still counts as unfinished
 }
 
@@ -45,23 +48,19 @@ func Tree(ctx context.Context, from *cachefs.FS, to Target, opt Options) (*Repor
 	if err := to.Check(); err != nil {
 		return nil, err
 	}
-	if err := to.begin(); err != nil {
-		return nil, err
-	}
 	e := newExporter(from)
 	e.progress = opt.Progress
-	if e.earlier, err = findEarlier(to.Dir); err != nil {
+	err = to.withLock(ctx, opt.Waiting, func(ctx context.Context, lock *os.File) error {
+		e.lock = lock
+		return e.fill(ctx, top, to, opt.Copied)
+	})
+	if err == nil && top.Mode&ownerAccess != ownerAccess {
+		err = unix.Chmod(to.Dir, top.Mode&^objstore.ModeType)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if err := e.dir(ctx, top, to.Dir); err != nil {
-		return nil, err
-	}
-	if opt.Copied != nil {
-		if err := opt.Copied(); err != nil {
-			return nil, err
-		}
-	}
-	if err := errors.Join(to.end(top), setTimes(top, to.Dir), durable.SyncDir(to.Dir)); err != nil {
+	if err := errors.Join(setTimes(top, to.Dir), durable.SyncDir(to.Dir)); err != nil {
 		return nil, err
 	}
 	if opt.Quota { // last, because the account may be over its quota
@@ -70,6 +69,35 @@ func Tree(ctx context.Context, from *cachefs.FS, to Target, opt Options) (*Repor
 		}
 	}
 	return &e.Report, durable.SyncDir(filepath.Dir(to.Dir))
+}
+
+// ownerAccess is what a caller other than root needs to remove the mark and the lock.
+const ownerAccess = 0o700
+
+// fill copies the tree into a locked target, and opens it.
+func (e *exporter) fill(ctx context.Context, top objstore.Attr, to Target, copied func() error) (err error) {
+	if err := to.begin(); err != nil {
+		return err
+	}
+	if e.earlier, err = findEarlier(to.Dir, e.checkLock); err != nil {
+		return err
+	}
+	top.Mode |= ownerAccess
+	if err = e.dir(ctx, top, to.Dir); err == nil && copied != nil {
+		err = copied()
+	}
+	if err != nil {
+		return err
+	}
+	return os.Remove(to.mark())
+}
+
+// checkLock fails if another restore may have finished the target, so that its user may be changing it.
+func (e *exporter) checkLock() error {
+	if e.lock == nil {
+		return nil
+	}
+	return accountlock.CheckHeld(e.lock)
 }
 
 func newExporter(from *cachefs.FS) *exporter {
@@ -82,14 +110,15 @@ type exporter struct {
 	linked   map[objstore.Ino]string // the first path of each file that has several
 	buf      []byte
 	earlier  earlier
+	lock     *os.File // of the target; nil for a single file
 	progress func(files int64)
 }
 
 func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) error {
-	if err := context.Cause(ctx); err != nil {
+	if err := cmp.Or(context.Cause(ctx), e.checkLock()); err != nil {
 		return err
 	}
-	if strings.HasPrefix(filepath.Base(path), markPrefix) { // the backup was written during a restore
+	if name := filepath.Base(path); strings.HasPrefix(name, markPrefix) || name == accountlock.Name { // the backup was written during a restore
 		return nil
 	}
 	a, err := e.fs.GetAttr(ctx, ino)
@@ -179,7 +208,8 @@ func (e *exporter) file(ctx context.Context, a objstore.Attr, path string) (err 
 		return err
 	}
 	defer func() {
-		if err = errors.Join(err, f.Close()); err == nil && f.Name() != path {
+		// If the lock ends after this check, its next owner removes the partial file.
+		if err = errors.Join(err, f.Close(), e.checkLock()); err == nil && f.Name() != path {
 			err = os.Rename(f.Name(), path)
 		}
 		if err != nil {

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"pillarbox/internal/accountlock"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
@@ -64,14 +66,30 @@ func (t Target) Check() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = os.Stat(filepath.Dir(t.Dir))
 	}
-	if err == nil && len(entries) > 0 && !t.Interrupted() {
+	if err == nil && !accountlock.IsAlone(entries) && !t.Interrupted() {
 		err = fault.Usage.Errorf("%s %w; restore into a new directory", t.Dir, ErrNotEmpty)
 	}
 	return err
 }
 
+// withLock creates the directory if necessary, and calls fn with its lock.
+func (t Target) withLock(ctx context.Context, waiting func(), fn func(context.Context, *os.File) error) error {
+	if err := os.MkdirAll(t.Dir, ClosedMode); err != nil {
+		return err
+	}
+	dir, err := os.Open(t.Dir)
+	if err != nil {
+		return err
+	}
+	if waiting == nil {
+		waiting = func() {}
+	}
+	return errors.Join(accountlock.With(ctx, dir, waiting, fn), dir.Close())
+}
+
+// begin needs the lock, whose last owner may have finished the directory.
 func (t Target) begin() error {
-	if err := os.MkdirAll(t.Dir, ClosedMode); err != nil || t.Interrupted() {
+	if err := t.Check(); err != nil || t.Interrupted() {
 		return err
 	}
 	if !IsLostAccount(t.Dir) { // that one is closed already
@@ -86,15 +104,6 @@ func (t Target) begin() error {
 	return errors.Join(f.Close(), durable.SyncDir(t.Dir))
 }
 
-// end removes the mark from the directory, which has the mode of top by now.
-func (t Target) end(top objstore.Attr) error {
-	err := os.Remove(t.mark())
-	if errors.Is(err, fs.ErrPermission) { // it is read-only, and the caller is not root
-		err = errors.Join(os.Chmod(t.Dir, 0o700), os.Remove(t.mark()), syscall.Chmod(t.Dir, top.Mode&^objstore.ModeType))
-	}
-	return err
-}
-
 // earlier has the paths of the files that an interrupted run has copied, by identity.
 type earlier map[string]string
 
@@ -107,17 +116,17 @@ func identity(path string) string {
 	return path
 }
 
-// findEarlier also removes the partial files.
-func findEarlier(dir string) (earlier, error) {
+// findEarlier also removes the partial files, while checkLock passes.
+func findEarlier(dir string, checkLock func() error) (earlier, error) {
 	found := earlier{}
 	return found, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}
-		if strings.HasPrefix(e.Name(), partialPrefix) {
-			return os.Remove(path)
-		}
-		if found[identity(path)] != "" { // two messages share a name
+		if namesake := found[identity(path)] != ""; namesake || strings.HasPrefix(e.Name(), partialPrefix) {
+			if err := checkLock(); err != nil {
+				return err
+			}
 			return os.Remove(path)
 		}
 		found[identity(path)] = path

@@ -33,6 +33,7 @@ type account struct {
 	dirs     map[objstore.Ino]*node // that target has; listed with messages
 
 	missing   []*node          // messages to deliver
+	lock      *accountLock     // of target, while they are delivered
 	delivered []string         // their paths in the target
 	copied    []string         // the paths of the messages that an earlier run has delivered
 	unsaved   []*node          // files that cannot be merged
@@ -139,6 +140,12 @@ func (a *account) sameTarget(b *account) bool {
 func (a *account) settle(n *node, err error) {
 	if a.settled[n.version()] = err == nil; err != nil {
 		a.failures = append(a.failures, failure{n, err})
+	}
+}
+
+func (a *account) settleAll(files []*node, err error) {
+	for _, n := range files {
+		a.settle(n, err)
 	}
 }
 

@@ -34,8 +34,40 @@ type delivery struct {
 
 // deliverMissing delivers and settles the missing messages.
 func (a *account) deliverMissing(ctx context.Context) error {
-	byFolder := map[*node][]*node{}
+	if a.opt.DryRun {
+		return a.deliverAll(ctx, a.missing)
+	}
+	err := a.prepareTarget(ctx)
+	if err == nil {
+		a.lock, err = a.lockTarget(ctx)
+	}
+	if err != nil {
+		a.settleAll(a.missing, err)
+		return context.Cause(ctx)
+	}
+	err = a.deliverAll(ctx, a.stillMissing(ctx))
+	if lost := a.lock.release(ctx); lost != nil {
+		a.fail(a.target.path(), lost, false)
+	}
+	return err
+}
+
+// stillMissing settles the messages that another command has added before the lock was taken.
+func (a *account) stillMissing(ctx context.Context) (missing []*node) {
+	a.messages = nil
 	for _, n := range a.missing {
+		if has, err := a.hasMessage(ctx, n); has || err != nil {
+			a.settle(n, err)
+		} else {
+			missing = append(missing, n)
+		}
+	}
+	return missing
+}
+
+func (a *account) deliverAll(ctx context.Context, messages []*node) error {
+	byFolder := map[*node][]*node{}
+	for _, n := range messages {
 		byFolder[n.parent.parent] = append(byFolder[n.parent.parent], n)
 	}
 	for _, dir := range a.nodes {
@@ -44,9 +76,7 @@ func (a *account) deliverMissing(ctx context.Context) error {
 		}
 		m, err := a.openFolder(ctx, dir)
 		if err != nil {
-			for _, n := range byFolder[dir] {
-				a.settle(n, err)
-			}
+			a.settleAll(byFolder[dir], err)
 			continue
 		}
 		for batch := range slices.Chunk(byFolder[dir], mailmerge.MaxAdd) {
@@ -149,7 +179,7 @@ func (m *folderMerge) deliver(ctx context.Context, messages []*node) {
 	if len(ready) > 0 && !m.opt.DryRun {
 		err = m.folder.Add(ctx, names, func() {
 			for _, d := range ready {
-				d.err = m.link(ctx, d.staged, d.dir, d.dst.name)
+				d.err = m.lock.whileHeld(ctx, func(ctx context.Context) error { return m.link(ctx, d.staged, d.dir, d.dst.name) })
 			}
 		})
 		for _, d := range ready {

@@ -2,6 +2,7 @@ package rescue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -207,12 +208,19 @@ func (a *account) claimTarget(ctx context.Context) error {
 	if err := a.to.SetXattr(ctx, objstore.SetXattr{Ino: top.Ino, Name: a.proofAttr(), Value: []byte("1")}); err != nil {
 		return err
 	}
+	if there, err := a.to.GetAttr(ctx, top.Ino); err != nil || !lostgroup.Closed(there) {
+		return err
+	}
+	lock, err := a.lockTarget(ctx) // a restore may be filling it
+	if err != nil {
+		return err
+	}
 	there, err := a.to.GetAttr(ctx, top.Ino)
 	if err == nil && lostgroup.Closed(there) {
 		owner := objstore.SetAttr{Ino: top.Ino, Set: objstore.SetMode | objstore.SetUid | objstore.SetGid, Mode: top.Mode &^ objstore.ModeType, Uid: top.Uid, Gid: top.Gid}
 		_, err = a.to.SetAttr(ctx, owner, false, cachefs.Caller{})
 	}
-	return err
+	return errors.Join(err, lock.release(ctx))
 }
 
 // prepareTarget precedes each change of the target.

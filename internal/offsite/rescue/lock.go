@@ -46,30 +46,38 @@ func (d destination) holdLock(ctx context.Context, remove objstore.Remove, fn fu
 		_, err := d.fs.SetAttr(ctx, c, false, cachefs.Caller{})
 		return err
 	}
-	if unlock := d.tryFlock(ctx, remove.Only); unlock != nil {
-		defer unlock()
+	if l, _ := d.tryFlock(ctx, remove.Only); l != nil { // the file excludes others without it
+		defer l.unlock(ctx)
 		_ = set(objstore.SetAttr{Set: objstore.SetMode, Mode: maildir.FlockedMode}) // without the mode, the file becomes stale by its age
 	}
 	touch := func() error { return set(objstore.SetAttr{Set: objstore.SetMtime, Mtime: time.Now().UnixNano()}) }
 	return errors.Join(maildir.KeepFresh(touch, fn), d.fs.Remove(context.WithoutCancel(ctx), remove))
 }
 
+// flock is an open file with its exclusive lock.
+type flock struct {
+	file *cachefs.Handle
+	lock locks.Lock
+}
+
 // tryFlock returns nil unless it gets the file's flock. A single node has no other process that could hold it.
-func (d destination) tryFlock(ctx context.Context, ino objstore.Ino) (unlock func()) {
+func (d destination) tryFlock(ctx context.Context, ino objstore.Ino) (*flock, error) {
 	h, err := d.fs.Open(ctx, ino)
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	lock := locks.Lock{Owner: locks.Owner{ID: rand.Uint64(), Flock: true}, Write: true, End: math.MaxInt64}
-	answer, err := h.Lock(ctx, locks.Request{Op: locks.Try, Lock: lock})
+	l := &flock{h, locks.Lock{Owner: locks.Owner{ID: rand.Uint64(), Flock: true}, Write: true, End: math.MaxInt64}}
+	answer, err := h.Lock(ctx, locks.Request{Op: locks.Try, Lock: l.lock})
 	if granted := err == nil && answer.Granted; !granted && !errors.Is(err, objstore.Unsupported) {
 		h.Release()
-		return nil
+		return nil, err
 	}
-	return func() {
-		_, _ = h.Lock(context.WithoutCancel(ctx), locks.Request{Op: locks.Unlock, Lock: lock}) // it also ends with the lease
-		h.Release()
-	}
+	return l, nil
+}
+
+func (l *flock) unlock(ctx context.Context) {
+	_, _ = l.file.Lock(context.WithoutCancel(ctx), locks.Request{Op: locks.Unlock, Lock: l.lock}) // it also ends with the lease
+	l.file.Release()
 }
 
 // removeStaleLock removes a lock file that is old, or that its mount or command no longer holds.
@@ -85,8 +93,8 @@ func (d destination) removeStaleLock(ctx context.Context, dir objstore.Ino, name
 			stale = err == nil && !held // older releases cannot tell
 		}
 		if !stale && lock.Mode == objstore.ModeRegular|maildir.FlockedMode {
-			if unlock := d.tryFlock(ctx, lock.Ino); unlock != nil {
-				defer unlock()
+			if l, _ := d.tryFlock(ctx, lock.Ino); l != nil { // after an error, only its age counts
+				defer l.unlock(ctx)
 				stale = true
 			}
 		}

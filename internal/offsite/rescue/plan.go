@@ -26,9 +26,7 @@ func (a *account) runPlan(ctx context.Context, files []*node, p mailmerge.Plan) 
 	if !mailmerge.IsRefusal(err) {
 		return err
 	}
-	for _, n := range files {
-		a.settle(n, err)
-	}
+	a.settleAll(files, err)
 	return nil
 }
 

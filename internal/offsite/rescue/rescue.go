@@ -39,6 +39,7 @@ type Options struct {
 	Dir      string // for the files that are no messages
 	DryRun   bool
 	Progress func(files int64)
+	Waiting  func(account string) // a restore has locked the account; may be nil
 	// Diverged means that both stores may have issued the same volume IDs and inode numbers.
 	Diverged bool
 	// Deleted makes Disks.Rescue deliver the messages that it would list in Report.Deleted.

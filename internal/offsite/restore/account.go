@@ -72,7 +72,14 @@ func (rd *reader) export(ctx context.Context, to export.Target, opt export.Optio
 	})
 	rd.r.step("writing the files of " + to.Dir)
 	opt.Progress = func(files int64) { rd.r.opt.Progress(files, max(files, int64(total))) }
+	opt.Waiting = rd.r.waitingFor(to.Dir)
 	return export.Tree(ctx, rd.fs, to, opt)
+}
+
+func (r *driver) waitingFor(account string) func() {
+	return func() {
+		r.opt.Log.Warn("waiting for another restore of this account, or for its 'doveadm import'", "account", account)
+	}
 }
 
 // findAccount looks up Options.Account.

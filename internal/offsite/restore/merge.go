@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/accountlock"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/mountpoint"
@@ -149,16 +150,13 @@ func (m *merger) noteDamage(copied *export.Report) bool {
 	return len(copied.Damaged) > 0
 }
 
-// lockedAccount makes the restores of a live account take turns, because each would add the same messages.
+// lockedAccount locks a live account. The copy of a whole account takes the lock by itself.
 func (m *merger) lockedAccount(ctx context.Context, rd *reader, e rootEntry, path string, missing bool) error {
 	if m.DryRun || missing || rd.target(e.ino, path).Unfinished() {
 		return m.account(ctx, rd, e, path, missing)
 	}
 	account := m.Folder.Account(path)
-	waiting := func() {
-		m.r.opt.Log.Warn("waiting for another restore of this account, or for its 'doveadm import'", "account", account)
-	}
-	return m.Mount.WithAccountLock(ctx, account, waiting, func(ctx context.Context, lock *os.File) error {
+	return m.Mount.WithAccountLock(ctx, account, m.r.waitingFor(account), func(ctx context.Context, lock *os.File) error {
 		return m.account(ctx, rd, e, path, missing, lock)
 	})
 }
@@ -181,9 +179,11 @@ func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path stri
 	} else if err != nil {
 		return err
 	}
-	target := rd.target(e.ino, path)
-	if target.Unfinished() {
+	switch unfinished, locked := rd.target(e.ino, path).Unfinished(), len(locks) > 0; {
+	case unfinished && !locked:
 		return m.wholeAccount(ctx, rd, s, c)
+	case unfinished, !locked && !missing && !m.DryRun: // since lockedAccount
+		return accountlock.ErrChanged
 	}
 	doubt := m.Mount.CheckOwner(s)
 	switch {
@@ -275,5 +275,9 @@ func (m *merger) copyAccount(ctx context.Context, rd *reader, s *trash.Snapshot,
 	} else if refusal != nil {
 		return nil, refusal
 	}
-	return rd.export(ctx, rd.target(s.Top, s.Path), export.Options{Quota: true, Copied: func() error { return m.seq.Adding(ctx, s.Path) }})
+	copied, err := rd.export(ctx, rd.target(s.Top, s.Path), export.Options{Quota: true, Copied: func() error { return m.seq.Adding(ctx, s.Path) }})
+	if errors.Is(err, export.ErrNotEmpty) {
+		err = fmt.Errorf("%q: %w", s.Path, accountlock.ErrChanged)
+	}
+	return copied, err
 }

@@ -68,6 +68,7 @@ func Rejoin(ctx context.Context, opt RejoinOptions) (_ *rescue.Report, err error
 	}
 	which := rescue.Options{
 		Forks: all.Forks, Since: time.Unix(now.ForkedAt, 0).Add(-clockSlack), Dir: fmt.Sprint("rescued-", now.Term), DryRun: opt.DryRun, Progress: opt.Progress,
+		Waiting: func(account string) { opt.Log.Warn("waiting for a restore of this account", "account", account) },
 	}
 	wentBack, err := old.wentBack(ctx, all.Positions)
 	if err != nil {
