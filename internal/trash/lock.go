@@ -5,12 +5,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/accountlock"
 	"pillarbox/internal/core/maildir"
+	"pillarbox/objstore"
 )
 
 // WithAccountLock is accountlock.With for an account on the mount.
@@ -34,11 +36,26 @@ func (r *restore) withLock(ctx context.Context, account string, fn func(context.
 	return r.WithAccountLock(ctx, account, waiting, func(ctx context.Context, _ *os.File) error { return fn(ctx) })
 }
 
+// stillInTrash leaves out the entries that the lock's last owner has restored.
+func (r *restore) stillInTrash(ctx context.Context, t *tree, files []*file, dirs []*directory) ([]*file, []*directory, error) {
+	entries, err := r.entries(ctx, t.volume)
+	if objstore.Gone(err) || err == nil && len(entries) == 0 { // a removed account's volume may be purged by now
+		t.top.finished = true // as in accountTree
+		return nil, nil, nil
+	}
+	left := map[objstore.TrashID]bool{}
+	for _, e := range entries {
+		left[e.TrashID] = true
+	}
+	return slices.DeleteFunc(files, func(f *file) bool { return !left[f.TrashID] }), dirs, err
+}
+
 // applyToNewAccount creates a removed account, locks it, and applies the plan. It refuses an
 // account that has got mail since the plan, because that may be the same mail.
 func (p *plan) applyToNewAccount(ctx context.Context) error {
 	top := p.tree.top
-	if top.missing = true; p.ensure(ctx, top) != nil {
+	top.missing = true
+	if err := p.ensure(ctx, top); err != nil && !exists(top.path, ".") {
 		return p.apply(ctx) // it reports that error for each file
 	}
 	return p.withLock(ctx, top.path, func(ctx context.Context) error {

@@ -134,8 +134,11 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		return r.restoreEntries(ctx, t, files, dirs, (*plan).applyToNewAccount)
 	}
 	locked := false
-	err = r.withLock(ctx, account, func(ctx context.Context) error {
+	err = r.withLock(ctx, account, func(ctx context.Context) (err error) {
 		locked = true
+		if files, dirs, err = r.stillInTrash(ctx, t, files, dirs); err != nil || len(files)+len(dirs) == 0 {
+			return err
+		}
 		return r.restoreEntries(ctx, t, files, dirs, (*plan).apply)
 	})
 	if !locked {

@@ -66,14 +66,19 @@ func TestRestoresOfARemovedAccountTakeTurns(t *testing.T) {
 			return second.Exited() || strings.Contains(second.Log(), "waiting for another restore")
 		})
 		if second.Exited() {
-			t.Errorf("the second restore has not waited:\n%s", second.Log())
-			a.moveWork(t)
+			t.Fatalf("the second restore has not waited:\n%s", second.Log())
 		}
+		second.Freeze()
 		first.Thaw()
 		if err := first.Wait(); err != nil {
 			t.Errorf("the first restore ends with %v:\n%s", err, first.Log())
 		}
-		if err := second.Wait(); err != nil && !strings.Contains(second.Log(), "has changed the account meanwhile") {
+		want := "has changed the account meanwhile; repeat the command"
+		if a.command[0] == "trash" {
+			want = "files restored: 0 (0 B); directories: 0; skipped: 0"
+		}
+		second.Thaw()
+		if err := second.Wait(); (err == nil) != (a.command[0] == "trash") || !strings.Contains(second.Log(), want) {
 			t.Errorf("the second restore ends with %v:\n%s", err, second.Log())
 		}
 		harness.Run(t, a.command...)
