@@ -26,8 +26,12 @@ func DefersMail(a objstore.Attr) bool {
 	return a.Mode&(DefersMode|0o077) == DefersMode && a.Uid == 0 && a.Ino.IsVolumeRoot()
 }
 
+// RestoreMarkPrefix begins the names of the files with which an unfinished restore marks an account.
+// Mail servers, holds and the trash ignore them.
+const RestoreMarkPrefix = ".temp.pillarbox-restore."
+
 // ClosedMark is a file at the top of an account in which a restore has closed a directory.
-const ClosedMark = ".temp.pillarbox-restore.closed"
+const ClosedMark = RestoreMarkPrefix + "closed"
 
 // Record is the latest loss of some volumes. The zero value means that there was none.
 type Record objstore.LostGroup

@@ -3,8 +3,10 @@ package rescue
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"pillarbox/internal/accountlock"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
@@ -23,6 +25,9 @@ func (a *account) lockTarget(ctx context.Context) (*accountLock, error) {
 	l := &accountLock{destination: destination{a.to.FS}, account: a.target.path(), dir: dir}
 	for first := true; err == nil; first = false {
 		if l.flock, err = l.try(ctx); l.flock != nil {
+			if err := a.checkFinished(ctx, dir); err != nil {
+				return nil, errors.Join(err, l.release(ctx))
+			}
 			return l, nil
 		} else if err == nil {
 			if first && a.opt.Waiting != nil {
@@ -32,6 +37,39 @@ func (a *account) lockTarget(ctx context.Context) (*accountLock, error) {
 		}
 	}
 	return nil, err
+}
+
+var errUnfinished = errors.New("an unfinished restore keeps the account closed; repeat that command first")
+
+// checkFinished refuses an account that a restore has begun to fill. That restore would add the same mail.
+func (a *account) checkFinished(ctx context.Context, dir objstore.Ino) error {
+	top, err := a.to.GetAttr(ctx, dir)
+	switch {
+	case err != nil || !lostgroup.DefersMail(top):
+		return err
+	case !lostgroup.Closed(top):
+		return errUnfinished
+	}
+	for e, err := range objstore.Entries(ctx, a.to.FS, dir) {
+		if err != nil {
+			return err
+		} else if strings.HasPrefix(e.Name, lostgroup.RestoreMarkPrefix) {
+			return errUnfinished
+		}
+	}
+	return nil
+}
+
+// awaitRestore waits for a running restore of a closed account, and refuses an interrupted one.
+func (a *account) awaitRestore(ctx context.Context, dir objstore.Ino) error {
+	if err := a.checkFinished(ctx, dir); a.opt.DryRun || !errors.Is(err, errUnfinished) {
+		return err
+	}
+	lock, err := a.lockTarget(ctx)
+	if err != nil {
+		return err
+	}
+	return lock.release(ctx)
 }
 
 // try returns nil if another process holds the lock, or has just removed its file.

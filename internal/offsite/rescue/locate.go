@@ -2,7 +2,6 @@ package rescue
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -208,19 +207,12 @@ func (a *account) claimTarget(ctx context.Context) error {
 	if err := a.to.SetXattr(ctx, objstore.SetXattr{Ino: top.Ino, Name: a.proofAttr(), Value: []byte("1")}); err != nil {
 		return err
 	}
-	if there, err := a.to.GetAttr(ctx, top.Ino); err != nil || !lostgroup.Closed(there) {
-		return err
-	}
-	lock, err := a.lockTarget(ctx) // a restore may be filling it
-	if err != nil {
-		return err
-	}
 	there, err := a.to.GetAttr(ctx, top.Ino)
 	if err == nil && lostgroup.Closed(there) {
 		owner := objstore.SetAttr{Ino: top.Ino, Set: objstore.SetMode | objstore.SetUid | objstore.SetGid, Mode: top.Mode &^ objstore.ModeType, Uid: top.Uid, Gid: top.Gid}
 		_, err = a.to.SetAttr(ctx, owner, false, cachefs.Caller{})
 	}
-	return errors.Join(err, lock.release(ctx))
+	return err
 }
 
 // prepareTarget precedes each change of the target.
@@ -228,7 +220,10 @@ func (a *account) prepareTarget(ctx context.Context) error {
 	if a.prepared {
 		return nil
 	}
-	_, err := a.resolve(ctx, a.target, false)
+	dir, err := a.resolve(ctx, a.target, false)
+	if err == nil {
+		err = a.awaitRestore(ctx, dir)
+	}
 	switch {
 	case err != nil && !objstore.Gone(err):
 		return err

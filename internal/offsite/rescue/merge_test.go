@@ -2,6 +2,7 @@ package rescue
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"os/exec"
@@ -238,6 +239,25 @@ func TestGivenUpAccountIsOpened(t *testing.T) {
 	live.wantFiles("/alice/cur/1")
 	if top, err := live.FS.Lookup(t.Context(), rootDir, "alice"); err != nil || top.Mode != objstore.ModeDir|0o700 {
 		t.Errorf("the account has mode %o: %v", top.Mode, err)
+	}
+}
+
+func TestPartlyRestoredAccountIsRefused(t *testing.T) {
+	for _, mode := range []uint32{lostgroup.ClosedMode, lostgroup.ClosedMode | 0o700, lostgroup.ClosedMode | 0o500} {
+		const mark = "/alice/" + lostgroup.RestoreMarkPrefix + "1"
+		live := newStore(t, "a")
+		live.put("/alice/cur/old", mark)
+		lost := live.fork()
+		lost.put("/alice/cur/late")
+		live.apply(objstore.SetAttr{Ino: live.dirAt("/alice"), Set: objstore.SetMode, Mode: mode &^ objstore.ModeType})
+		live.restart()
+		for _, dryRun := range []bool{true, false} {
+			report, err := live.try(Options{DryRun: dryRun}, lost)
+			if len(report.Delivered) > 0 || !strings.Contains(fmt.Sprint(report.Failed), errUnfinished.Error()) {
+				t.Errorf("mode %o, dry run %v: %+v, %v", mode, dryRun, report, err)
+			}
+		}
+		live.wantFiles("/alice/cur/old", mark)
 	}
 }
 
