@@ -24,7 +24,10 @@ const (
 	selectionFormat = "%d %d %t %q\n" // since, until, shallow, the path relative to the directory
 )
 
-var errLeftClosed = errors.New("an unfinished 'trash restore' has left the account closed, and its new mail is deferred")
+var (
+	errLeftClosed     = errors.New("an unfinished 'trash restore' has left the account closed, and its new mail is deferred")
+	errClosedByBackup = errors.New("an unfinished 'pillarbox restore' from a backup keeps the account closed")
+)
 
 // markSelection must precede the first file in a closed directory.
 func (p *plan) markSelection(ctx context.Context, path string) error {
@@ -73,7 +76,7 @@ func (m *Mount) readSelection(ctx context.Context, dir, name string) (s selectio
 // checkLeftClosed refuses a restore that would open a directory before all of it is back.
 func (r *restore) checkLeftClosed(ctx context.Context, t *tree) error {
 	if t.volume != objstore.RootVolume && !r.To.IsSet() && isClosedByBackup(t.top.path) {
-		return errors.New("an unfinished 'pillarbox restore' from a backup keeps the account closed; repeat that command first")
+		return fmt.Errorf("%w; repeat that command first, unless it is still running", errClosedByBackup)
 	}
 	for _, d := range append([]*directory{t.top}, t.dirs...) {
 		if t.volume == objstore.RootVolume || !isClosed(d.path) {

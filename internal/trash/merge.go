@@ -47,7 +47,9 @@ func (s *Sequence) PlanMerge(ctx context.Context, c *Comparison, opt RestoreOpti
 		return nil, err
 	}
 	if isClosed(c.tree.top.path) || slices.ContainsFunc(c.Dboxes, func(b Dbox) bool { return isClosed(b.Path) }) {
-		return nil, errLeftClosed
+		return nil, fmt.Errorf("%q: %w; repeat that command first", c.tree.top.path, errLeftClosed)
+	} else if isClosedByBackup(c.tree.top.path) {
+		return nil, fmt.Errorf("%q: %w; repeat it with the --at that selects its backup, or remove the directory and repeat this command", c.tree.top.path, errClosedByBackup)
 	}
 	var dirs []*directory
 	t := c.tree.tree

@@ -195,27 +195,29 @@ func TestRestoreDomain(t *testing.T) {
 	wantOutput(t, false, "77 MiB", "quota", "ls", domain)
 }
 
+// interruptRestore kills a restore when a folder has some of its messages.
+func (s backedUpSite) interruptRestore(t *testing.T, folder string, messages int, args ...string) {
+	t.Helper()
+	count := func() int {
+		names, _ := filepath.Glob(folder + "/cur/17*") // the pattern is valid
+		return len(names)
+	}
+	p := harness.Daemon(t, exec.Command(harness.Binary(t), s.command("restore", args...)...))
+	p.FreezeWhen("some messages are restored", func() bool { return count() > 1 })
+	if p.Kill(); count() == messages {
+		t.Fatal("the restore has finished before the kill")
+	}
+}
+
 // TestAccountRestoreContinues kills each kind of restore. A copy continues from a newer backup.
 func TestAccountRestoreContinues(t *testing.T) {
 	const messages = 300
 	s := newBackedUpSite(t)
 	home, copied := s.writeInbox(t, "alice", messages), s.mail+"/example.org/copy"
 	s.backUp(t)
-	interrupt := func(dir string, args ...string) {
-		t.Helper()
-		count := func() int {
-			names, _ := filepath.Glob(dir + "/Maildir/cur/17*") // the pattern is valid
-			return len(names)
-		}
-		p := harness.Daemon(t, exec.Command(harness.Binary(t), s.command("restore", args...)...))
-		p.FreezeWhen("some messages are restored", func() bool { return count() > 1 })
-		if p.Kill(); count() == messages {
-			t.Fatal("the restore has finished before the kill")
-		}
-	}
 	t.Setenv("TMPDIR", t.TempDir())
 	toCopy := []string{"--account", "example.org/alice", "--to", copied}
-	interrupt(copied, toCopy...)
+	s.interruptRestore(t, copied+"/Maildir", messages, toCopy...)
 	for i := range messages {
 		ok(t, "changing a flag", os.Rename(inboxFile(home, i), strings.TrimSuffix(inboxFile(home, i), "S")+"RS"))
 	}
@@ -225,11 +227,9 @@ func TestAccountRestoreContinues(t *testing.T) {
 
 	for _, lost := range []string{home + "/Maildir", home} {
 		ok(t, "removing mail", os.RemoveAll(lost))
-		interrupt(home, home)
+		s.interruptRestore(t, home+"/Maildir", messages, home)
 		s.restore(t, "restored", home)
 		must(t, 0, "diff", "-r", home, copied)
-		if foreign := must(t, 0, "find", home, "-type", "d", "!", "-uid", fmt.Sprint(vmailID)); foreign != "" {
-			t.Errorf("directories without their owner:\n%s", foreign)
-		}
+		wantOwnedFiles(t, home, messages)
 	}
 }

@@ -116,3 +116,75 @@ func TestRestoreGivesAnUnfinishedAccountItsOwner(t *testing.T) {
 		a.wantEachMessageOnce(t)
 	})
 }
+
+func backupTime() string { return time.Now().UTC().Format(time.RFC3339Nano) }
+
+// The nightly backup runs between an interrupted restore and its repetition.
+func TestRestoreRefusesTheBackupOfAPartlyRestoredAccount(t *testing.T) {
+	const messages = 300
+	s := newBackedUpSite(t)
+	t.Setenv("TMPDIR", t.TempDir())
+	home := s.writeInbox(t, "alice", messages)
+	s.backUp(t)
+	whole := backupTime()
+	ok(t, "removing the account", os.RemoveAll(home))
+	s.interruptRestore(t, home+"/Maildir", messages, home)
+	s.backUp(t)
+	const want = "was lost or only partly restored; choose an earlier time with --at"
+	s.refuse(t, want, home)
+	s.refuse(t, want, filepath.Dir(home))
+	s.refuse(t, want, "--account", "example.org/alice", "--to", s.base+"/copy")
+	s.restore(t, "restored the whole account", "--at", whole, home)
+	wantOwnedFiles(t, home, messages)
+}
+
+// TestRestoreContinuesFromAnotherBackup interrupts the restore of mail that the user had moved, and repeats it with an older backup.
+func TestRestoreContinuesFromAnotherBackup(t *testing.T) {
+	const messages = 300
+	s := newBackedUpSite(t)
+	t.Setenv("TMPDIR", t.TempDir())
+	home, copied := s.writeInbox(t, "alice", messages), s.base+"/copy"
+	s.backUp(t)
+	older := backupTime()
+	mkdir(t, home+"/Maildir/.Done", vmailID, 0o700)
+	ok(t, "moving the mail", os.Rename(home+"/Maildir/cur", home+"/Maildir/.Done/cur"))
+	s.backUp(t)
+	ok(t, "removing the account", os.RemoveAll(home))
+	s.interruptRestore(t, home+"/Maildir/.Done", messages, home)
+	s.restore(t, "restored the whole account", "--at", older, home)
+	wantOwnedFiles(t, home, messages)
+
+	toCopy := []string{"--account", "example.org/alice", "--to", copied}
+	s.interruptRestore(t, copied+"/Maildir/.Done", messages, toCopy...)
+	harness.Run(t, s.command("restore", append(toCopy, "--at", older)...)...)
+	kept, _ := filepath.Glob(copied + "/Maildir/.Done/cur/17*") // the pattern is valid
+	if wantOwnedFiles(t, copied, messages+len(kept)); len(kept) == 0 {
+		t.Error("a copy has lost the files of its first run")
+	}
+}
+
+// A removed account returns, and is removed again. Each backup then has another account under its name.
+func TestRestoreRefusesAnAccountThatAnotherBackupIsFilling(t *testing.T) {
+	const messages = 300
+	s := newBackedUpSite(t)
+	t.Setenv("TMPDIR", t.TempDir())
+	home := s.writeInbox(t, "alice", messages)
+	s.backUp(t)
+	older := backupTime()
+	ok(t, "removing the account", os.RemoveAll(home))
+	s.writeInbox(t, "alice", 1)
+	s.backUp(t)
+	ok(t, "removing the account", os.RemoveAll(home))
+	s.interruptRestore(t, home+"/Maildir", messages, "--at", older, home)
+	s.refuse(t, "keeps the account closed; repeat it with the --at that selects its backup", home)
+}
+
+func wantOwnedFiles(t *testing.T, home string, messages int) {
+	t.Helper()
+	if foreign := must(t, 0, "find", home, "-type", "d", "!", "-uid", fmt.Sprint(vmailID)); foreign != "" {
+		t.Errorf("directories without their owner:\n%s", foreign)
+	}
+	if found := strings.Fields(must(t, 0, "find", home, "-name", "17*")); len(found) != messages {
+		t.Errorf("%s has %d messages, want %d", home, len(found), messages)
+	}
+}

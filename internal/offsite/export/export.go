@@ -15,6 +15,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/accountlock"
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
@@ -33,6 +34,7 @@ type Report struct {
 // Options configure Tree.
 type Options struct {
 	Quota    bool              // the copy replaces an account, and gets its quota
+	Exact    bool              // remove what only an interrupted run has copied, which may have read another state
 	Progress func(files int64) // may be nil
 	Waiting  func()            // may be nil; another restore has the target's lock
 	Copied   func() error      // may be nil; runs after the last file, while the target still counts as unfinished
@@ -52,7 +54,7 @@ func Tree(ctx context.Context, from *cachefs.FS, to Target, opt Options) (*Repor
 	e.progress = opt.Progress
 	err = to.withLock(ctx, opt.Waiting, func(ctx context.Context, lock *os.File) error {
 		e.lock = lock
-		return e.fill(ctx, top, to, opt.Copied)
+		return e.fill(ctx, top, to, opt)
 	})
 	if err == nil && top.Mode&ownerAccess != ownerAccess {
 		err = unix.Chmod(to.Dir, top.Mode&^objstore.ModeType)
@@ -75,16 +77,23 @@ func Tree(ctx context.Context, from *cachefs.FS, to Target, opt Options) (*Repor
 const ownerAccess = 0o700
 
 // fill copies the tree into a locked target, and opens it.
-func (e *exporter) fill(ctx context.Context, top objstore.Attr, to Target, copied func() error) (err error) {
+func (e *exporter) fill(ctx context.Context, top objstore.Attr, to Target, opt Options) (err error) {
 	if err := to.begin(); err != nil {
 		return err
 	}
-	if e.earlier, err = findEarlier(to.Dir, e.checkLock); err != nil {
+	if e.earlier, err = findEarlier(to, e.checkLock); err != nil {
+		return err
+	}
+	if err := e.entries(ctx, top.Ino, to.Dir); err != nil {
+		return err
+	}
+	// An unused copy may be the only readable one of a damaged message. An open account may have new mail.
+	if err := e.earlier.finish(opt.Exact && len(e.Damaged) == 0 && lostgroup.DefersMail(attrOf(to.Dir)), top, e.checkLock); err != nil {
 		return err
 	}
 	top.Mode |= ownerAccess
-	if err = e.dir(ctx, top, to.Dir); err == nil && copied != nil {
-		err = copied()
+	if err = e.finishDir(ctx, top, to.Dir); err == nil && opt.Copied != nil {
+		err = opt.Copied()
 	}
 	if err != nil {
 		return err
@@ -118,7 +127,7 @@ func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) erro
 	if err := cmp.Or(context.Cause(ctx), e.checkLock()); err != nil {
 		return err
 	}
-	if name := filepath.Base(path); strings.HasPrefix(name, markPrefix) || name == accountlock.Name { // the backup was written during a restore
+	if name := filepath.Base(path); strings.HasPrefix(name, lostgroup.RestoreMarkPrefix) || name == accountlock.Name { // the backup was written during a restore
 		return nil
 	}
 	a, err := e.fs.GetAttr(ctx, ino)
@@ -175,7 +184,15 @@ func (e *exporter) dir(ctx context.Context, a objstore.Attr, path string) error 
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return err
 	}
-	for entry, err := range objstore.Entries(ctx, e.fs, a.Ino) {
+	delete(e.earlier.dirs, path)
+	if err := e.entries(ctx, a.Ino, path); err != nil {
+		return err
+	}
+	return e.finishDir(ctx, a, path)
+}
+
+func (e *exporter) entries(ctx context.Context, dir objstore.Ino, path string) error {
+	for entry, err := range objstore.Entries(ctx, e.fs, dir) {
 		if err == nil {
 			err = e.copy(ctx, entry.Ino, filepath.Join(path, entry.Name))
 		}
@@ -183,6 +200,10 @@ func (e *exporter) dir(ctx context.Context, a objstore.Attr, path string) error 
 			return err
 		}
 	}
+	return nil
+}
+
+func (e *exporter) finishDir(ctx context.Context, a objstore.Attr, path string) error {
 	if err := e.setAttrs(ctx, a, path); err != nil {
 		return fmt.Errorf("restore %s: %w", path, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"syscall"
 
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/internal/offsite/export"
 	"pillarbox/internal/offsite/shipping"
@@ -34,16 +35,28 @@ func (r *driver) restoreAccount(ctx context.Context, s *source) error {
 		return err
 	}
 	err = r.eachEntry(ctx, s, []rootEntry{account}, func(rd *reader, _ rootEntry) (err error) {
-		if err := rd.check(account); err != nil {
+		if err := rd.checkRestorable(ctx, account); err != nil {
 			return err
 		}
-		if r.result.Account, err = rd.export(ctx, to, export.Options{Quota: lost}); err == nil {
+		if r.result.Account, err = rd.export(ctx, to, export.Options{Quota: lost, Exact: lost || inPlace}); err == nil {
 			r.result.LostFiles = len(r.result.Account.Damaged)
 		}
 		return err
 	})
 	if !lost && isAccount(to.Dir) {
 		r.opt.Log.Warn("the copy is a separate account, and erasing the original does not reach it; after use, remove it and run 'pillarbox trash purge' on it", "path", to.Dir)
+	}
+	return err
+}
+
+// checkRestorable also refuses an account that was closed, because its mail was not all there.
+func (rd *reader) checkRestorable(ctx context.Context, account rootEntry) error {
+	if err := rd.check(account); err != nil {
+		return err
+	}
+	top, err := rd.fs.GetAttr(ctx, account.ino)
+	if err == nil && lostgroup.DefersMail(top) {
+		return fmt.Errorf("at that time, %q was lost or only partly restored; choose an earlier time with --at, which 'pillarbox backup ls PATH' helps to find", account.path)
 	}
 	return err
 }

@@ -121,7 +121,10 @@ func (m *merger) aboveAccounts(ctx context.Context, rd *reader, ino objstore.Ino
 		if m.created[path] = true; m.DryRun {
 			return nil
 		}
-		return export.Domain(ctx, rd.fs, ino, path)
+		if err = export.Domain(ctx, rd.fs, ino, path); errors.Is(err, fs.ErrExist) {
+			err = fmt.Errorf("another program has created %q meanwhile; repeat the command", path)
+		}
+		return err
 	case maildir.IsMessagePath(path) && !m.created[filepath.Dir(path)]:
 		return errors.New("mail outside an account cannot be merged; restore the store into a new directory with --data")
 	case !m.AllFiles && !m.created[filepath.Dir(path)] && path != m.Mount.Path:
@@ -164,7 +167,7 @@ func (m *merger) lockedAccount(ctx context.Context, rd *reader, e rootEntry, pat
 // account passes the locks on to doveadm.
 func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, path string, missing bool, locks ...*os.File) error {
 	m.r.step("comparing " + e.path)
-	if err := rd.check(e); err != nil {
+	if err := rd.checkRestorable(ctx, e); err != nil {
 		return err
 	}
 	s := &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: path, Fetch: func(ctx context.Context, files []objstore.Ino) error {
@@ -275,9 +278,13 @@ func (m *merger) copyAccount(ctx context.Context, rd *reader, s *trash.Snapshot,
 	} else if refusal != nil {
 		return nil, refusal
 	}
-	copied, err := rd.export(ctx, rd.target(s.Top, s.Path), export.Options{Quota: true, Copied: func() error { return m.seq.Adding(ctx, s.Path) }})
-	if errors.Is(err, export.ErrNotEmpty) {
-		err = fmt.Errorf("%q: %w", s.Path, accountlock.ErrChanged)
+	to := rd.target(s.Top, s.Path)
+	copied, err := rd.export(ctx, to, export.Options{Quota: true, Exact: true, Copied: func() error { return m.seq.Adding(ctx, s.Path) }})
+	switch {
+	case !errors.Is(err, export.ErrNotEmpty):
+		return copied, err
+	case to.Unfinished():
+		return nil, fmt.Errorf("the lost account %q has files from another restore or a rescue; repeat that command", s.Path)
 	}
-	return copied, err
+	return nil, fmt.Errorf("%q: %w", s.Path, accountlock.ErrChanged)
 }
