@@ -144,22 +144,29 @@ func TestRestoreContinuesFromAnotherBackup(t *testing.T) {
 	s := newBackedUpSite(t)
 	t.Setenv("TMPDIR", t.TempDir())
 	home, copied := s.writeInbox(t, "alice", messages), s.base+"/copy"
+	must(t, 0, "sh", "-ec", `cd "$0"; mkdir -p mdbox/mailboxes/INBOX/dbox-Mails mdbox/storage; chown -R --reference=. mdbox`, home)
 	s.backUp(t)
 	older := backupTime()
 	mkdir(t, home+"/Maildir/.Done", vmailID, 0o700)
 	ok(t, "moving the mail", os.Rename(home+"/Maildir/cur", home+"/Maildir/.Done/cur"))
 	s.backUp(t)
 	ok(t, "removing the account", os.RemoveAll(home))
-	s.interruptRestore(t, home+"/Maildir/.Done", messages, home)
-	s.restore(t, "restored the whole account", "--at", older, home)
-	wantOwnedFiles(t, home, messages)
-
-	toCopy := []string{"--account", "example.org/alice", "--to", copied}
-	s.interruptRestore(t, copied+"/Maildir/.Done", messages, toCopy...)
-	harness.Run(t, s.command("restore", append(toCopy, "--at", older)...)...)
-	kept, _ := filepath.Glob(copied + "/Maildir/.Done/cur/17*") // the pattern is valid
-	if wantOwnedFiles(t, copied, messages+len(kept)); len(kept) == 0 {
-		t.Error("a copy has lost the files of its first run")
+	for dir, args := range map[string][]string{home: {home}, copied: {"--account", "example.org/alice", "--to", copied}} {
+		s.interruptRestore(t, dir+"/Maildir/.Done", messages, args...)
+		// The lookalike differs only in its contents from a message that the older backup has.
+		must(t, 0, "sh", "-ec", `cd "$0"; set -- Maildir/.Done/cur/17*
+			tr -c x x <"$1" >Maildir/.Done/cur/lookalike; touch -r "$1" Maildir/.Done/cur/lookalike
+			mkdir -p mdbox/mailboxes/Done/dbox-Mails mdbox/storage saved/mailboxes/INBOX/dbox-Mails saved/storage
+			touch mdbox/storage/m.2 saved/storage/m.2 notes`, dir)
+		harness.Run(t, s.command("restore", append([]string{"--at", older}, args...)...)...)
+		wantOwnedFiles(t, dir, messages)
+		for path, want := range map[string]bool{
+			"Maildir/.Done/cur/lookalike": true, "saved/storage/m.2": true, "notes": true, "mdbox/storage/m.2": false, "mdbox/mailboxes/Done": false,
+		} {
+			if exists(dir+"/"+path) != want {
+				t.Errorf("%s/%s exists: %v, want %v", dir, path, !want, want)
+			}
+		}
 	}
 }
 

@@ -34,7 +34,6 @@ type Report struct {
 // Options configure Tree.
 type Options struct {
 	Quota    bool              // the copy replaces an account, and gets its quota
-	Exact    bool              // remove what only an interrupted run has copied, which may have read another state
 	Progress func(files int64) // may be nil
 	Waiting  func()            // may be nil; another restore has the target's lock
 	Copied   func() error      // may be nil; runs after the last file, while the target still counts as unfinished
@@ -43,6 +42,7 @@ type Options struct {
 // Tree durably copies a directory with its owners, modes, times, extended attributes and links.
 // It continues an interrupted copy.
 func Tree(ctx context.Context, from *cachefs.FS, to Target, opt Options) (*Report, error) {
+	to.Dir = filepath.Clean(to.Dir)
 	top, err := from.GetAttr(ctx, to.Top)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", to.Dir, err)
@@ -87,8 +87,7 @@ func (e *exporter) fill(ctx context.Context, top objstore.Attr, to Target, opt O
 	if err := e.entries(ctx, top.Ino, to.Dir); err != nil {
 		return err
 	}
-	// An unused copy may be the only readable one of a damaged message. An open account may have new mail.
-	if err := e.earlier.finish(opt.Exact && len(e.Damaged) == 0 && lostgroup.DefersMail(attrOf(to.Dir)), top, e.checkLock); err != nil {
+	if err := e.settleLeftovers(to, top); err != nil {
 		return err
 	}
 	top.Mode |= ownerAccess

@@ -13,15 +13,9 @@ import (
 )
 
 // IsLostAccount reports whether 'pg give-up' has left a directory in the place of an account.
-func IsLostAccount(dir string) bool { return lostgroup.Closed(attrOf(dir)) }
-
-// attrOf returns a directory's inode number, mode and owner, or the zero value.
-func attrOf(dir string) objstore.Attr {
+func IsLostAccount(dir string) bool {
 	var st syscall.Stat_t
-	if syscall.Stat(dir, &st) != nil {
-		return objstore.Attr{}
-	}
-	return objstore.Attr{Ino: objstore.Ino(st.Ino), Mode: st.Mode, Uid: st.Uid}
+	return syscall.Stat(dir, &st) == nil && lostgroup.Closed(objstore.Attr{Ino: objstore.Ino(st.Ino), Mode: st.Mode, Uid: st.Uid})
 }
 
 // copyQuota gives an account on a mount the quota of top.

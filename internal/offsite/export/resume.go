@@ -3,10 +3,8 @@ package export
 import (
 	"errors"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"pillarbox/internal/accountlock"
@@ -56,26 +54,6 @@ func removeWhileLocked(path string, checkLock func() error) error {
 		return err
 	}
 	return errors.Join(os.Remove(path), durable.SyncDir(filepath.Dir(path)))
-}
-
-// finish follows the copy. It removes what is left, or else gives the directories the owner of top.
-func (e earlier) finish(remove bool, top objstore.Attr, checkLock func() error) (failed error) {
-	paths := slices.Collect(maps.Keys(e.dirs))
-	if remove {
-		paths = slices.AppendSeq(paths, maps.Values(e.files))
-	}
-	slices.Sort(paths)
-	for _, path := range slices.Backward(paths) { // children first
-		if remove {
-			failed = removeWhileLocked(path, checkLock)
-		} else if os.Geteuid() == 0 && isOwn(path) {
-			failed = os.Lchown(path, int(top.Uid), int(top.Gid))
-		}
-		if failed != nil {
-			return failed
-		}
-	}
-	return nil
 }
 
 // reuse reports whether an earlier copy of a file is now at path. It removes an outdated one.

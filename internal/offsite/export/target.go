@@ -41,6 +41,12 @@ func isOwn(path string) bool {
 // Interrupted reports whether the directory holds a part of the same tree, from any time.
 func (t Target) Interrupted() bool { return isOwn(t.Dir) && isOwn(t.mark()) }
 
+// isClosed reports whether only root can have written into the directory.
+func (t Target) isClosed() bool {
+	var st syscall.Stat_t
+	return syscall.Stat(t.Dir, &st) == nil && st.Uid == 0 && st.Mode&(lostgroup.DefersMode|0o077) == lostgroup.DefersMode
+}
+
 // Unfinished reports whether an account waits for its restore: it is lost, or a restore has created it.
 func (t Target) Unfinished() bool {
 	st, err := os.Lstat(t.Dir)

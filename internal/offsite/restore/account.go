@@ -38,7 +38,7 @@ func (r *driver) restoreAccount(ctx context.Context, s *source) error {
 		if err := rd.checkRestorable(ctx, account); err != nil {
 			return err
 		}
-		if r.result.Account, err = rd.export(ctx, to, export.Options{Quota: lost, Exact: lost || inPlace}); err == nil {
+		if r.result.Account, err = rd.export(ctx, to, export.Options{Quota: lost}); err == nil {
 			r.result.LostFiles = len(r.result.Account.Damaged)
 		}
 		return err

@@ -279,7 +279,7 @@ func (m *merger) copyAccount(ctx context.Context, rd *reader, s *trash.Snapshot,
 		return nil, refusal
 	}
 	to := rd.target(s.Top, s.Path)
-	copied, err := rd.export(ctx, to, export.Options{Quota: true, Exact: true, Copied: func() error { return m.seq.Adding(ctx, s.Path) }})
+	copied, err := rd.export(ctx, to, export.Options{Quota: true, Copied: func() error { return m.seq.Adding(ctx, s.Path) }})
 	switch {
 	case !errors.Is(err, export.ErrNotEmpty):
 		return copied, err
