@@ -90,6 +90,8 @@ func (o *Options) setDefaults() {
 type epoch struct {
 	*routing.View
 	only OSD // the embedded store's OSD; nil in a cluster
+	// forks counts the promotions that may have left out committed changes of this site.
+	forks uint64
 }
 
 // SetMap makes the client go by a newer map; an older one, or another store's,
@@ -111,7 +113,13 @@ func (c *Client) SetMap(m *objstore.Map) {
 			e.only = osd
 		}
 	}
+	if was != nil {
+		e.forks = was.forks
+	}
 	if was != nil && was.Site.Term != m.Site.Term {
+		if planned := was.Site.Handover == objstore.HandoverSent && m.Site.Term == was.Site.Term+1; !planned {
+			e.forks++
+		}
 		// A site was promoted. Files may have changed at the other one, whatever locks this client holds.
 		c.leases.DiscardBuffers()
 	}

@@ -15,6 +15,7 @@ import (
 type cutOffOSD struct {
 	*watched
 	arrives  bool
+	cutOff   func() // may be nil; runs while the client waits for the response
 	attempts atomic.Int32
 	stored   map[uint64]objstore.Result
 }
@@ -33,7 +34,9 @@ func (o *cutOffOSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c 
 		}
 		o.stored = map[uint64]objstore.Result{r.Seq: res}
 	}
-	o.open[0].Lost([]uint32{pg})
+	if o.open[0].Lost([]uint32{pg}); o.cutOff != nil {
+		o.cutOff()
+	}
 	time.Sleep(time.Second)
 	return objstore.Result{}, objstore.Unavailable
 }
@@ -81,6 +84,35 @@ func TestResultMatchesEffectAfterLeaseExpires(t *testing.T) {
 			move := objstore.Rename{OldParent: root, OldName: "message", NewParent: objstore.VolumeRoot(other), NewName: "message"}
 			_, err = cl.Apply(cl.Pin(t.Context(), other), move, objstore.Committed)
 			want(t, err, objstore.CrossVolume)
+		})
+	}
+}
+
+// A planned switch hands all committed changes to the other site. A forced one may lack the change.
+func TestResultMatchesEffectAfterASiteSwitch(t *testing.T) {
+	for between, result := range map[objstore.Site]error{
+		{Role: objstore.SiteStandby, Handover: objstore.HandoverSent}: nil,
+		{Role: objstore.SiteSuperseded}:                               objstore.Fenced,
+	} {
+		bubble(t, func(t *testing.T) {
+			cluster := newCluster(t, 1, replicated(1, 1))
+			cluster.giveUp = true
+			osd := &cutOffOSD{watched: &watched{fakeOSD: cluster.osds[0]}, arrives: true}
+			cl, err := client.New(t.Context(), cluster.m, 42, osd, client.Options{})
+			want(t, err, nil)
+			defer func() { want(t, cl.Close(), nil) }()
+			cl.SetWatcher(listener{})
+			_, err = cl.GetAttr(t.Context(), root)
+			want(t, err, nil)
+			osd.cutOff = func() {
+				for _, site := range []objstore.Site{between, {Role: objstore.SiteStandby, Term: 1}} {
+					m := cl.Map().Clone()
+					m.Epoch, m.Site = m.Epoch+1, site
+					cl.SetMap(m)
+				}
+			}
+			_, err = cl.Apply(t.Context(), objstore.Create{Parent: root, Name: "message", Mode: objstore.ModeRegular}, objstore.Committed)
+			want(t, err, result)
 		})
 	}
 }

@@ -165,7 +165,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		q = c.cache.BeginChange(vol)
 	}
 	pin = pin.Or(c.leases.Generation(vol))
-	term := c.Map().Site.Term
+	began := c.now.Load()
 	askLeader := useVolume[objstore.Result]
 	if writebehind.Independent(ch) { // it runs in the background, and caches nothing
 		askLeader = askGroupOf
@@ -176,7 +176,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		if pin.Expired(c.leases.Generation(vol)) {
 			return objstore.Result{}, fmt.Errorf("the lease expired before the change was applied: %w", objstore.Fenced)
 		}
-		if now := c.Map().Site; now.ReadOnly() || now.Term != term {
+		if now := c.Map().Site; now.ReadOnly() || now.Term != began.Site.Term {
 			return objstore.Result{}, objstore.ErrReadOnlySite
 		}
 		r, err := to.osd.Apply(ctx, to.pg, header, ch, req.Level())
@@ -193,7 +193,7 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		req.RequireCommit()
 		r, err = askLeader(ctx, c, vol, underLease, attempt)
 	}
-	if err != nil && inDoubt && c.Map().Site.Term == term { // after a promotion, this site's results do not count
+	if err != nil && inDoubt && c.now.Load().forks == began.forks { // after a forced promotion, this site's results do not count
 		if r, err = resolve(ctx, c, vol, req.Seq(), err); err == nil {
 			req.RequireCommit() // the result is committed, so nothing is queued
 		}
