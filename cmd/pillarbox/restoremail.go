@@ -195,6 +195,9 @@ func writeVersions(w io.Writer, versions []restore.Version) error {
 		if v.Resized > 0 {
 			counts += fmt.Sprintf(" (and %d with another size)", v.Resized)
 		}
+		if v.Partial {
+			counts += " (without an account that was lost or only partly restored)"
+		}
 		switch {
 		case v.Error != "":
 			counts = "?\t? (" + terminal.Escape(v.Error) + ")"

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -110,8 +111,27 @@ func (s selection) covers(other selection, t *tree, dir string) bool {
 		!slices.ContainsFunc(t.dirs, func(d *directory) bool { return d.within(dir) && other.hasDir(d) && !s.hasDir(d) })
 }
 
+// skipsPartialCopy leaves an account in the trash if it was removed while a backup was filling it.
+// It lacks mail and owners, and would take the place of the whole account from before.
+func (r *restore) skipsPartialCopy(t *tree) bool {
+	top := t.top
+	if r.To.IsSet() || !top.removed() || !lostgroup.DefersMail(top.attr) || top.attr.Mode&0o7777&^unix.S_ISGID == closedMode {
+		return false
+	}
+	if top.finished = true; r.includes(top.deleted) {
+		r.partial = append(r.partial, top.path)
+		r.note(fmt.Sprintf("skipped the partly restored account %q that was removed at %s; --to can take its Maildir messages", top.path, time.Unix(0, top.deleted).Format(time.DateTime)))
+	}
+	return true
+}
+
 // reportLeftClosed fails a restore that has met a closed directory, and has not opened it.
 func (r *restore) reportLeftClosed() {
+	for _, path := range slices.Compact(r.partial) {
+		if !r.named[path] && !r.refused[path] && !exists(path, ".") {
+			r.fail(path, errors.New("the trash has only a part of the account; restore it from a backup"))
+		}
+	}
 	slices.Sort(r.leftClosed)
 	for _, path := range slices.Compact(r.leftClosed) {
 		if !r.DryRun && isClosed(path) {

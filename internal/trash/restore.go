@@ -65,6 +65,7 @@ type restore struct {
 	named      map[string]bool // paths of the accounts reached so far
 	refused    map[string]bool // those that a check has stopped
 	leftClosed []string        // see reportLeftClosed
+	partial    []string        // see skipsPartialCopy
 	encrypted  map[objstore.VolumeID]bool
 }
 
@@ -114,6 +115,9 @@ func (r *restore) fail(dir string, cause error) {
 // fromTrash restores the entries of one volume. A refusal does not stop the other accounts.
 func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	if r.refused[t.top.path] { // this older account must not take the place of the newer one
+		return nil
+	}
+	if r.skipsPartialCopy(t) {
 		return nil
 	}
 	if err := r.checkLeftClosed(ctx, t); err != nil {

@@ -134,6 +134,7 @@ func TestRestoreRefusesTheBackupOfAPartlyRestoredAccount(t *testing.T) {
 	s.refuse(t, want, home)
 	s.refuse(t, want, filepath.Dir(home))
 	s.refuse(t, want, "--account", "example.org/alice", "--to", s.base+"/copy")
+	wantOutput(t, false, "was lost or only partly restored", s.command("backup ls", home)...)
 	s.restore(t, "restored the whole account", "--at", whole, home)
 	wantOwnedFiles(t, home, messages)
 }
@@ -156,12 +157,14 @@ func TestRestoreContinuesFromAnotherBackup(t *testing.T) {
 		// The lookalike differs only in its contents from a message that the older backup has.
 		must(t, 0, "sh", "-ec", `cd "$0"; set -- Maildir/.Done/cur/17*
 			tr -c x x <"$1" >Maildir/.Done/cur/lookalike; touch -r "$1" Maildir/.Done/cur/lookalike
+			echo 0 Tax >Maildir/.Done/dovecot-keywords; echo text >Maildir/.Done/cur/late:2,Sab
 			mkdir -p mdbox/mailboxes/Done/dbox-Mails mdbox/storage saved/mailboxes/INBOX/dbox-Mails saved/storage
 			touch mdbox/storage/m.2 saved/storage/m.2 notes`, dir)
-		harness.Run(t, s.command("restore", append([]string{"--at", older}, args...)...)...)
+		s.restore(t, "messages=2", append([]string{"--at", older}, args...)...)
 		wantOwnedFiles(t, dir, messages)
 		for path, want := range map[string]bool{
-			"Maildir/.Done/cur/lookalike": true, "saved/storage/m.2": true, "notes": true, "mdbox/storage/m.2": false, "mdbox/mailboxes/Done": false,
+			"Maildir/.Done/cur/lookalike": true, "Maildir/.Done/cur/late:2,Sa": true, "saved/storage/m.2": true, "notes": true,
+			"mdbox/storage/m.2": false, "mdbox/mailboxes/Done": false,
 		} {
 			if exists(dir+"/"+path) != want {
 				t.Errorf("%s/%s exists: %v, want %v", dir, path, !want, want)
@@ -194,4 +197,73 @@ func wantOwnedFiles(t *testing.T, home string, messages int) {
 	if found := strings.Fields(must(t, 0, "find", home, "-name", "17*")); len(found) != messages {
 		t.Errorf("%s has %d messages, want %d", home, len(found), messages)
 	}
+}
+
+// A message that root owns would end each session that fetches it.
+func TestRestoredMessageHasItsOwnerAtOnce(t *testing.T) {
+	const messages = 300
+	s := newBackedUpSite(t)
+	home := s.writeInbox(t, "alice", messages)
+	must(t, 0, "chown", "-R", "--reference", home, home)
+	s.backUp(t)
+	ok(t, "removing the account", os.RemoveAll(home))
+	p := harness.Daemon(t, exec.Command(harness.Binary(t), s.command("restore", home)...))
+	p.FreezeWhen("half of the messages are back", func() bool {
+		names, _ := filepath.Glob(home + "/Maildir/cur/17*") // the pattern is valid
+		for _, name := range names {
+			var st syscall.Stat_t
+			if err := syscall.Stat(name, &st); err != nil || st.Uid != vmailID {
+				t.Fatalf("%s belongs to user %d: %v", name, st.Uid, err)
+			}
+		}
+		return len(names) >= messages/2
+	})
+	p.Thaw()
+	ok(t, "restoring", p.Wait())
+}
+
+// The admin removes what an interrupted restore has left, and turns to the trash.
+func TestTrashSkipsAPartlyRestoredAccount(t *testing.T) {
+	const messages = 300
+	s := newBackedUpSiteWithTrash(t)
+	t.Setenv("TMPDIR", t.TempDir())
+	for user, purged := range map[string]bool{"alice": false, "bob": true} {
+		home := s.writeInbox(t, user, messages)
+		s.backUp(t)
+		ok(t, "removing the account", os.RemoveAll(home))
+		if purged {
+			harness.Run(t, "trash", "purge", "--yes", home)
+		}
+		s.interruptRestore(t, home+"/Maildir", messages, home)
+		ok(t, "removing the partial account", os.RemoveAll(home))
+		if purged {
+			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
+			s.restore(t, "restored the whole account", home)
+		} else {
+			wantOutput(t, false, "skipped the partly restored account", "trash", "restore", home)
+		}
+		wantOwnedFiles(t, home, messages)
+	}
+}
+
+// The restored storage does not count the references of a folder in the trash. A purge would free messages that are in use.
+func TestTrashAddsNoFolderToARestoredMdbox(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Work")
+	s.backUp(t)
+	ok(t, "CREATE", c.Create("Done", nil).Wait())
+	_, err := c.Move(all(), "Done").Wait()
+	ok(t, "MOVE", err)
+	ok(t, "LOGOUT", c.Logout().Wait())
+	ok(t, "removing the account", os.RemoveAll(u.home))
+	s.restore(t, "restored the whole account", "--dovecot-conf", u.conf, u.home)
+	for _, path := range []string{u.home + "/mdbox/mailboxes/Done", u.home} {
+		wantOutput(t, true, "unless a backup has already restored this mail", "trash", "restore", "--dovecot-conf", u.conf, path)
+		if exists(u.home + "/mdbox/mailboxes/Done") {
+			t.Fatalf("the restore of %s has added the folder", path)
+		}
+	}
+	u.wantTen(t, "Work", "the refusal", "Tax")
 }

@@ -28,7 +28,8 @@ const internalXattrs = "trusted.pillarbox."
 type Report struct {
 	Files   int64    `json:"files"`
 	Bytes   int64    `json:"bytes"`
-	Damaged []string `json:"damaged"` // files that were left out because their data is missing
+	Damaged []string `json:"damaged"`        // files that were left out because their data is missing
+	Kept    int64    `json:"kept,omitempty"` // Maildir messages that only an interrupted run has copied
 }
 
 // Options configure Tree.
@@ -163,7 +164,7 @@ func (e *exporter) copy(ctx context.Context, ino objstore.Ino, path string) erro
 	default:
 		err = unix.Mknod(path, a.Mode, int(a.Rdev))
 	}
-	if err == nil && !reused { // the time, which reuse compares, is set last
+	if err == nil && a.Mode&objstore.ModeType != objstore.ModeRegular {
 		err = e.setAttrs(ctx, a, path)
 	}
 	if err != nil {
@@ -219,6 +220,7 @@ func createPartial(path string) (*os.File, error) {
 	return os.CreateTemp(filepath.Dir(path), partialPrefix)
 }
 
+// file gives a copy its name only when it has all its data and attributes.
 func (e *exporter) file(ctx context.Context, a objstore.Attr, path string) (err error) {
 	if _, err := os.Lstat(path); err == nil { // the file system may ignore case
 		return fs.ErrExist
@@ -254,7 +256,10 @@ func (e *exporter) file(ctx context.Context, a objstore.Attr, path string) (err 
 		}
 	}
 	e.Bytes += int64(a.Size)
-	return f.Sync()
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	return e.setAttrs(ctx, a, f.Name()) // the time, which reuse compares, is set last
 }
 
 func (e *exporter) setAttrs(ctx context.Context, a objstore.Attr, path string) error {

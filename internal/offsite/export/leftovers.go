@@ -9,10 +9,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailmerge"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
 )
 
 // settleLeftovers handles what only an interrupted run has copied, because it has read another state.
@@ -29,10 +32,13 @@ func (e *exporter) settleLeftovers(to Target, top objstore.Attr) error {
 	}
 	slices.Sort(paths)
 	for _, path := range slices.Backward(paths) { // children first
-		// A leftover may be the only readable copy of a damaged message.
-		if moved[path] || len(e.Damaged) == 0 && e.earlier.inCopiedDbox(to.Dir, path) {
+		switch {
+		case moved[path], len(e.Damaged) == 0 && e.earlier.inCopiedDbox(to.Dir, path): // else it may be the only readable copy
 			err = removeWhileLocked(path, e.checkLock)
-		} else if e.earlier.dirs[path] && isOwn(path) {
+		case isMessage(path) && !e.earlier.dirs[path]:
+			e.Kept++
+			err = dropUnnamedKeywords(path)
+		case isOwn(path) && (e.earlier.dirs[path] || maildir.IsSearchIndex(filepath.Base(path))): // these get their names before their owners
 			err = os.Lchown(path, int(top.Uid), int(top.Gid))
 		}
 		if err != nil {
@@ -40,6 +46,31 @@ func (e *exporter) settleLeftovers(to Target, top objstore.Attr) error {
 		}
 	}
 	return nil
+}
+
+func isMessage(path string) bool {
+	return maildir.IsMaildirMessage(filepath.Base(filepath.Dir(path)), filepath.Base(path))
+}
+
+// dropUnnamedKeywords removes the letters that a message's folder lacks now. Dovecot would give them to other keywords.
+func dropUnnamedKeywords(path string) error {
+	unique, flags, _ := strings.Cut(filepath.Base(path), maildir.FlagsMark)
+	if !mailmerge.HasKeywords(flags) {
+		return nil
+	}
+	dir := filepath.Dir(path)
+	var text []byte
+	keywords := filepath.Join(filepath.Dir(dir), maildir.KeywordsFile)
+	if st, err := os.Lstat(keywords); err == nil && st.Mode().IsRegular() && st.Size() <= mailmerge.MaxKeywordsSize {
+		if text, err = os.ReadFile(keywords); err != nil {
+			return err
+		}
+	}
+	named := mailmerge.WithoutUnnamed(flags, maildir.ParseKeywords(string(text)))
+	if named == flags {
+		return nil
+	}
+	return errors.Join(os.Rename(path, filepath.Join(dir, unique+maildir.FlagsMark+named)), durable.SyncDir(dir))
 }
 
 // inCopiedDbox reports whether a path is among the folders or the storage of a dbox that this run has copied.
@@ -61,7 +92,7 @@ func (e earlier) findMoved(top string) (map[string]bool, error) {
 	type sizeAndTime struct{ size, mtime int64 }
 	leftover, copied := map[sizeAndTime][]string{}, map[sizeAndTime][]string{}
 	err := filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() || !maildir.IsMaildirMessage(filepath.Base(filepath.Dir(path)), entry.Name()) {
+		if err != nil || !entry.Type().IsRegular() || !isMessage(path) {
 			return err
 		}
 		info, err := entry.Info()

@@ -54,11 +54,16 @@ func (rd *reader) checkRestorable(ctx context.Context, account rootEntry) error 
 	if err := rd.check(account); err != nil {
 		return err
 	}
-	top, err := rd.fs.GetAttr(ctx, account.ino)
-	if err == nil && lostgroup.DefersMail(top) {
+	closed, err := rd.wasClosed(ctx, account)
+	if closed {
 		return fmt.Errorf("at that time, %q was lost or only partly restored; choose an earlier time with --at, which 'pillarbox backup ls PATH' helps to find", account.path)
 	}
 	return err
+}
+
+func (rd *reader) wasClosed(ctx context.Context, account rootEntry) (bool, error) {
+	top, err := rd.fs.GetAttr(ctx, account.ino)
+	return err == nil && lostgroup.DefersMail(top), err
 }
 
 // isAccount reports whether a directory is the top of an account on a mount.
@@ -86,7 +91,11 @@ func (rd *reader) export(ctx context.Context, to export.Target, opt export.Optio
 	rd.r.step("writing the files of " + to.Dir)
 	opt.Progress = func(files int64) { rd.r.opt.Progress(files, max(files, int64(total))) }
 	opt.Waiting = rd.r.waitingFor(to.Dir)
-	return export.Tree(ctx, rd.fs, to, opt)
+	copied, err := export.Tree(ctx, rd.fs, to, opt)
+	if err == nil && copied.Kept > 0 {
+		rd.r.opt.Log.Warn("the account also keeps messages that only the interrupted restore had", "account", to.Dir, "messages", copied.Kept)
+	}
+	return copied, err
 }
 
 func (r *driver) waitingFor(account string) func() {

@@ -21,6 +21,7 @@ type Version struct {
 	Missing  int       `json:"missing"`           // from the live accounts
 	Resized  int       `json:"resized,omitempty"` // present, but with another size
 	Dbox     bool      `json:"dbox,omitempty"`    // it also has dbox mail, which was not counted
+	Partial  bool      `json:"partial,omitempty"` // an account was lost or partly restored, and was not counted
 	Error    string    `json:"error,omitempty"`   // the counts are incomplete
 }
 
@@ -79,6 +80,10 @@ func (r *history) compare(ctx context.Context, backups *ship.Backups, m *trash.M
 	}
 	accounts := slices.DeleteFunc(entries, func(e rootEntry) bool { return !e.ino.IsVolumeRoot() })
 	return r.eachEntry(ctx, s, accounts, func(rd *reader, e rootEntry) error {
+		if closed, err := rd.wasClosed(ctx, e); err != nil || closed {
+			v.Partial = v.Partial || closed
+			return err
+		}
 		snapshot := &trash.Snapshot{FS: rd.fs, Top: e.ino, Path: filepath.Join(m.Root(), e.path), Fetch: rd.fetch}
 		c, err := m.Compare(ctx, snapshot)
 		if err != nil {
