@@ -18,7 +18,7 @@ import (
 // watch tells of inotify's events on a directory, as "MASK name".
 func watch(t *testing.T, dir string) <-chan string {
 	t.Helper()
-	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC)
+	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK) // so that Close ends a Read
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func watch(t *testing.T, dir string) <-chan string {
 		defer close(events)
 		buf := make([]byte, 64<<10)
 		for {
-			n, err := unix.Read(fd, buf)
+			n, err := f.Read(buf)
 			if err != nil || n <= 0 {
 				return
 			}
