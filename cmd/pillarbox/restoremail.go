@@ -195,18 +195,20 @@ func writeVersions(w io.Writer, versions []restore.Version) error {
 		if v.Resized > 0 {
 			counts += fmt.Sprintf(" (and %d with another size)", v.Resized)
 		}
-		if v.Partial {
-			counts += " (without an account that was lost or only partly restored)"
-		}
 		switch {
 		case v.Error != "":
 			counts = "?\t? (" + terminal.Escape(v.Error) + ")"
+		case v.Partial && v.Messages == 0 && !v.Dbox:
+			counts = "-\t- (was lost or only partly restored)"
 		case !v.Exists:
 			counts = "-\t- (did not exist)"
 		case v.Dbox && v.Messages == 0:
 			counts = "?\t? (add --dbox to count dbox mail)"
 		case v.Dbox:
 			counts += " (Maildir only; add --dbox to count dbox mail)"
+		}
+		if v.Partial && (v.Messages > 0 || v.Dbox) {
+			counts += " (without the accounts that were lost or only partly restored)"
 		}
 		_, _ = fmt.Fprintf(t, "%s\t%s\n", formatTime(v.Time), counts)
 	}

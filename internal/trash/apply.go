@@ -20,6 +20,9 @@ import (
 // apply begins with subscriptions and rights. After an interruption, the folders would no longer look new.
 func (p *plan) apply(ctx context.Context) error {
 	p.createClosed(ctx)
+	if err := p.applyMdboxFolders(ctx); err != nil {
+		return err
+	}
 	dirs := p.newDirs()
 	for _, d := range dirs {
 		d.missing = true

@@ -25,7 +25,10 @@ var errFolderKey = errors.New("mail_crypt has encrypted mail with a key that thi
 
 // check strikes the unreadable messages from the plan, and refuses a plan that would do harm.
 func (p *plan) check(ctx context.Context) error {
-	if err := p.checkClosed(); err != nil || len(p.mail()) == 0 {
+	if len(p.mail()) == 0 {
+		return nil
+	}
+	if err := p.checkClosed(); err != nil {
 		return err
 	}
 	p.user = p.seq.user(ctx, p.target)

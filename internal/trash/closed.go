@@ -104,31 +104,10 @@ func (f *file) removedMdboxFolders() *directory {
 	return nil
 }
 
-// removedWithStorage returns the directory with the folders of an mdbox, if d is in it and the storage is in the trash too.
-func (d *directory) removedWithStorage() *directory {
-	isStorage := func(c *directory) bool {
-		return filepath.Base(c.path) == maildir.MdboxStorage && c.users > len(c.children)
-	}
-	for ; d.removed(); d = d.parent {
-		if filepath.Base(d.path) == maildir.DboxFolders && slices.ContainsFunc(d.parent.children, isStorage) {
-			return d
-		}
-	}
-	return nil
-}
-
-// checkClosed refuses an mdbox that Dovecot or a backup has created again. Its folders would not match the
-// earlier files. Nor would its storage count the references of an earlier folder, so a purge would lose mail.
+// checkClosed refuses an mdbox that Dovecot has created again. Its folders would not match the earlier files.
 func (p *plan) checkClosed() error {
-	var mdboxes []*directory
 	for _, j := range p.mail() {
-		mdboxes = append(mdboxes, j.removedMdboxFolders())
-	}
-	for _, d := range p.newDirs() {
-		mdboxes = append(mdboxes, d.removedWithStorage())
-	}
-	for _, folders := range slices.Compact(mdboxes) {
-		if folders != nil && exists(folders.path, ".") && !p.inClosed(folders.path) {
+		if folders := j.removedMdboxFolders(); folders != nil && exists(folders.path, ".") && !p.inClosed(folders.path) {
 			return errDboxConflict
 		}
 	}

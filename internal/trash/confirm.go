@@ -12,7 +12,7 @@ import (
 )
 
 // A restore does not resync an mdbox itself, because that also returns all other expunged mail.
-var errMdboxUnindexed = errors.New("the mdbox's index may lack the messages of a restored file; " +
+var errMdboxUnindexed = errors.New("the mdbox's index may not match a restored file or folder; " +
 	`run "doveadm force-resync -u USER '*'", and delete the account's file ` + unindexedMark)
 
 // isUnindexed reports whether a dbox file returns without its index.
@@ -37,8 +37,8 @@ func (p *plan) markBatch(ctx context.Context, batch []*job) error {
 		return nil
 	}
 	if slices.ContainsFunc(mail, p.awaitsResync) {
-		if err := p.seq.createMark(ctx, p.target, unindexedMark); err != nil && !errors.Is(err, fs.ErrExist) {
-			return fmt.Errorf("mark the account as unindexed: %w", err)
+		if err := p.markUnindexed(ctx); err != nil {
+			return err
 		}
 		p.seq.Unconfirmed(p.target)
 	}

@@ -25,11 +25,7 @@ const (
 // conflicts reports whether other dbox mail has a file's name. An interrupted restore may have
 // left the file's own copy there.
 func (f *file) conflicts() bool {
-	if !maildir.IsDboxFile(f.path()) {
-		return false
-	}
-	st, err := os.Lstat(f.path())
-	return err == nil && (uint64(st.Size()) != f.Attr.Size || st.ModTime().UnixNano() != f.Attr.Mtime)
+	return maildir.IsDboxFile(f.path()) && exists(f.dir.path, f.Name) && !f.isLive()
 }
 
 // dboxConflicts tells which directories must stay in the trash, because a part of their mail would
@@ -47,15 +43,17 @@ func dboxConflicts(files []*file) (blocked func(*directory) bool) {
 
 // isSdboxFolder reports whether a directory is for the message files of an sdbox folder.
 func (t *tree) isSdboxFolder(d *directory) bool {
-	if filepath.Base(d.path) != maildir.DboxMails {
-		return false
-	}
+	return filepath.Base(d.path) == maildir.DboxMails && t.mdboxStorageOf(d) == ""
+}
+
+// mdboxStorageOf returns the path of the storage that has a dbox folder's mail, or "".
+func (t *tree) mdboxStorageOf(d *directory) string {
 	for ; d.parent != nil; d = d.parent {
-		if t.isMdboxStorage(filepath.Join(d.parent.path, maildir.MdboxStorage), filepath.Base(d.path) == maildir.DboxFolders) {
-			return false
+		if path := filepath.Join(d.parent.path, maildir.MdboxStorage); t.isMdboxStorage(path, filepath.Base(d.path) == maildir.DboxFolders) {
+			return path
 		}
 	}
-	return true
+	return ""
 }
 
 // isMdboxStorage tells the live or removed storage of an mdbox from a folder or an account of the

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"slices"
 
 	"pillarbox/internal/core/maildir"
 )
@@ -14,12 +13,12 @@ const maxIndexLog = 64 << 20
 // indexDeleted reports whether Dovecot has marked the index in a removed directory as deleted.
 // It would never open that folder again.
 func (m *Mount) indexDeleted(ctx context.Context, d *directory) (bool, error) {
-	i := slices.IndexFunc(d.control, func(f *file) bool { return f.Name == maildir.IndexLogFile })
-	if i < 0 {
+	f := d.controlFile(maildir.IndexLogFile)
+	if f == nil {
 		return false, nil
 	}
 	var log bytes.Buffer
-	err := m.read(ctx, &log, d.control[i], maxIndexLog)
+	err := m.read(ctx, &log, f, maxIndexLog)
 	return marksDeletion(log.Bytes()), err
 }
 

@@ -120,7 +120,7 @@ func (r *restore) skipsPartialCopy(t *tree) bool {
 	}
 	if top.finished = true; r.includes(top.deleted) {
 		r.partial = append(r.partial, top.path)
-		r.note(fmt.Sprintf("skipped the partly restored account %q that was removed at %s; --to can take its Maildir messages", top.path, time.Unix(0, top.deleted).Format(time.DateTime)))
+		r.note(fmt.Sprintf("skipped the partly restored account %q that was removed at %s", top.path, time.Unix(0, top.deleted).Format(time.DateTime)))
 	}
 	return true
 }
@@ -129,7 +129,7 @@ func (r *restore) skipsPartialCopy(t *tree) bool {
 func (r *restore) reportLeftClosed() {
 	for _, path := range slices.Compact(r.partial) {
 		if !r.named[path] && !r.refused[path] && !exists(path, ".") {
-			r.fail(path, errors.New("the trash has only a part of the account; restore it from a backup"))
+			r.fail(path, errors.New("the trash has only a part of the account in this period; try an earlier --since, or restore it from a backup"))
 		}
 	}
 	slices.Sort(r.leftClosed)

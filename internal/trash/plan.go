@@ -53,6 +53,9 @@ type plan struct {
 
 	otherNames map[*file][]*file // leave the trash when the file returns
 
+	heldBack    map[*directory]error // mdbox folders that stay in the trash
+	needsResync bool                 // the admin has asked for one of those
+
 	user   *doveadm.User // nil unless the check has found one
 	quotas doveadm.Quotas
 }
@@ -101,6 +104,9 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 		return d.finished || unneeded[d] || blocked(d) || vacated(d) || strings.Contains(d.path, "/.s3/uploads/")
 	})
 	p.planClosed()
+	if err := p.planMdboxFolders(ctx); err != nil {
+		return nil, err
+	}
 	p.noteReturnToTrash()
 	return p, p.adopt()
 }

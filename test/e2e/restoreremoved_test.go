@@ -245,25 +245,3 @@ func TestTrashSkipsAPartlyRestoredAccount(t *testing.T) {
 		wantOwnedFiles(t, home, messages)
 	}
 }
-
-// The restored storage does not count the references of a folder in the trash. A purge would free messages that are in use.
-func TestTrashAddsNoFolderToARestoredMdbox(t *testing.T) {
-	s := newBackedUpSiteWithTrash(t)
-	u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
-	c := u.login(t, u.name, nil)
-	fillFolder(t, c, "Work")
-	s.backUp(t)
-	ok(t, "CREATE", c.Create("Done", nil).Wait())
-	_, err := c.Move(all(), "Done").Wait()
-	ok(t, "MOVE", err)
-	ok(t, "LOGOUT", c.Logout().Wait())
-	ok(t, "removing the account", os.RemoveAll(u.home))
-	s.restore(t, "restored the whole account", "--dovecot-conf", u.conf, u.home)
-	for _, path := range []string{u.home + "/mdbox/mailboxes/Done", u.home} {
-		wantOutput(t, true, "unless a backup has already restored this mail", "trash", "restore", "--dovecot-conf", u.conf, path)
-		if exists(u.home + "/mdbox/mailboxes/Done") {
-			t.Fatalf("the restore of %s has added the folder", path)
-		}
-	}
-	u.wantTen(t, "Work", "the refusal", "Tax")
-}

@@ -1,0 +1,102 @@
+package trash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"pillarbox/internal/core/maildir"
+)
+
+// An mdbox folder is only an index. The storage counts the references to each message, and a resync or
+// a restore from a backup changes those counts. If an older index returns, it doubles messages, and
+// 'doveadm purge' later frees some that are in use.
+
+var (
+	errMdboxFolder = errors.New("an mdbox folder is safe to restore only together with its storage; restore it from a backup; " +
+		"without one, give this path by itself, which can double mail and needs 'doveadm force-resync'")
+	errMdboxFolderExists = errors.New("the mdbox has another folder of this name; unless a backup has restored it, rename that folder and repeat the command")
+)
+
+// planMdboxFolders holds back the mdbox folders whose storage does not return with them. It must follow planClosed.
+func (p *plan) planMdboxFolders(ctx context.Context) error {
+	p.heldBack = map[*directory]error{}
+	for _, d := range p.dirs {
+		if p.snapshot != nil || filepath.Base(d.path) != maildir.DboxMails || p.returnsWithStorage(d) {
+			continue
+		}
+		deleted, err := p.indexDeleted(ctx, d)
+		switch log := d.controlFile(maildir.IndexLogFile); {
+		case err != nil:
+			return fmt.Errorf("read the index in %q: %w", d.path, err)
+		case deleted || d.byServer: // it returns empty
+			p.note(noteMdbox)
+		case log == nil || log.isLive():
+		case exists(d.path, "."):
+			p.heldBack[d] = errMdboxFolderExists
+		case d.path == p.Path:
+			p.needsResync = true
+		default:
+			p.heldBack[d] = errMdboxFolder
+		}
+	}
+	p.dirs = slices.DeleteFunc(p.dirs, func(d *directory) bool {
+		return p.heldBack[d] != nil || slices.ContainsFunc(d.children, func(c *directory) bool { return p.heldBack[c] != nil })
+	})
+	return nil
+}
+
+// returnsWithStorage reports whether a dbox folder has no storage, or one that returns as it was at the folder's removal.
+func (p *plan) returnsWithStorage(folder *directory) bool {
+	path := p.tree.mdboxStorageOf(folder)
+	if path == "" {
+		return true
+	} else if exists(path, ".") && !p.inClosed(path) {
+		return false
+	}
+	i := slices.IndexFunc(p.dirs, func(d *directory) bool { return d.path == path })
+	if i < 0 {
+		return exists(path, ".") // an interrupted restore has returned it
+	}
+	log := p.dirs[i].controlFile(maildir.MapLogFile)
+	return log == nil || time.Duration(min(log.Attr.Mtime, log.Deleted)-folder.deleted) <= removalTime // the mtime is from another clock
+}
+
+// controlFile returns the newest file of a name that a removed directory had, or nil.
+func (d *directory) controlFile(name string) *file {
+	if i := slices.IndexFunc(d.control, func(f *file) bool { return f.Name == name }); i >= 0 {
+		return d.control[i]
+	}
+	return nil
+}
+
+// isLive reports whether the account has a file of the same path, size and mtime.
+func (f *file) isLive() bool {
+	st, err := os.Lstat(f.path())
+	return err == nil && uint64(st.Size()) == f.Attr.Size && st.ModTime().UnixNano() == f.Attr.Mtime
+}
+
+// applyMdboxFolders must precede the creation of the folders.
+func (p *plan) applyMdboxFolders(ctx context.Context) error {
+	for _, d := range p.tree.dirs {
+		if err := p.heldBack[d]; err != nil {
+			p.fail(d.path, err)
+		}
+	}
+	if !p.needsResync || p.DryRun {
+		return nil
+	}
+	return p.markUnindexed(ctx)
+}
+
+func (p *plan) markUnindexed(ctx context.Context) error {
+	if err := p.seq.createMark(ctx, p.target, unindexedMark); err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("mark the account as unindexed: %w", err)
+	}
+	return nil
+}

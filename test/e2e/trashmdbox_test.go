@@ -1,0 +1,72 @@
+package e2e
+
+import (
+	"os"
+	"testing"
+
+	"pillarbox/test/harness"
+)
+
+const mdboxFolderRefused = "an mdbox folder is safe to restore only together with its storage"
+
+// newMdboxUser has ten messages in the folder Work, and returns that folder's directory.
+func newMdboxUser(t *testing.T, s backedUpSite) (_ layoutUser, work string) {
+	u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Work")
+	ok(t, "LOGOUT", c.Logout().Wait())
+	return u, u.home + "/mdbox/mailboxes/Work"
+}
+
+func (u layoutUser) trashRestore(t *testing.T, fails bool, want, path string) {
+	t.Helper()
+	wantOutput(t, fails, want, "trash", "restore", "--dovecot-conf", u.conf, path)
+}
+
+// wantHeldBack checks that neither the folder's path nor the account's returns a folder.
+func (u layoutUser) wantHeldBack(t *testing.T, folder string) {
+	t.Helper()
+	for _, path := range []string{folder, u.home} {
+		if u.trashRestore(t, true, mdboxFolderRefused, path); exists(folder) {
+			t.Fatalf("the restore of %s has added the folder", path)
+		}
+	}
+}
+
+// A storage that does not count the references of a folder would free its messages in a purge.
+func TestTrashAddsNoFolderToAnotherMdboxStorage(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	for _, name := range []string{"backup", "backup-purged"} {
+		t.Run(name, func(t *testing.T) {
+			u, _ := newMdboxUser(t, s)
+			s.backUp(t)
+			u.doveadm(t, "mailbox", "create", "-u", u.name, "Done")
+			u.doveadm(t, "move", "-u", u.name, "Done", "mailbox", "Work", "all")
+			ok(t, "removing the account", os.RemoveAll(u.home))
+			if name == "backup-purged" {
+				harness.Run(t, "trash", "purge", "--yes", u.home+"/mdbox/storage")
+			}
+			s.restore(t, "restored the whole account", "--dovecot-conf", u.conf, u.home)
+			u.wantHeldBack(t, u.home+"/mdbox/mailboxes/Done")
+			u.wantTen(t, "Work", "the refusal", "Tax")
+		})
+	}
+	t.Run("resync", func(t *testing.T) {
+		u, work := newMdboxUser(t, s)
+		ok(t, "removing the folder", os.RemoveAll(work))
+		u.doveadm(t, "force-resync", "-u", u.name, "*")
+		u.wantHeldBack(t, work)
+	})
+}
+
+func TestMdboxFolderReturnsByThePathOfItsIndex(t *testing.T) {
+	u, work := newMdboxUser(t, newBackedUpSiteWithTrash(t))
+	ok(t, "removing the folder", os.RemoveAll(work))
+	u.doveadm(t, "mailbox", "create", "-u", u.name, "Work")
+	u.trashRestore(t, true, "the mdbox has another folder of this name", work)
+	u.doveadm(t, "mailbox", "rename", "-u", u.name, "Work", "New")
+	u.trashRestore(t, true, "doveadm force-resync", work+"/dbox-Mails")
+	u.doveadm(t, "force-resync", "-u", u.name, "*")
+	u.doveadm(t, "purge", "-u", u.name)
+	u.wantTen(t, "Work", "the resync", "Tax")
+}
