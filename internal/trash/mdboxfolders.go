@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"pillarbox/internal/core/maildir"
 )
@@ -26,45 +25,71 @@ var (
 // planMdboxFolders holds back the mdbox folders whose storage does not return with them. It must follow planClosed.
 func (p *plan) planMdboxFolders(ctx context.Context) error {
 	p.heldBack = map[*directory]error{}
-	for _, d := range p.dirs {
-		if p.snapshot != nil || filepath.Base(d.path) != maildir.DboxMails || p.returnsWithStorage(d) {
+	taken, above := map[string]bool{}, map[*directory]bool{}
+	for _, d := range p.dirs { // newest first
+		if p.snapshot != nil || filepath.Base(d.path) != maildir.DboxMails {
 			continue
 		}
-		deleted, err := p.indexDeleted(ctx, d)
-		switch log := d.controlFile(maildir.IndexLogFile); {
-		case err != nil:
-			return fmt.Errorf("read the index in %q: %w", d.path, err)
-		case deleted || d.byServer: // it returns empty
-			p.note(noteMdbox)
-		case log == nil || log.isLive():
-		case exists(d.path, "."):
-			p.heldBack[d] = errMdboxFolderExists
-		case d.path == p.Path:
-			p.needsResync = true
-		default:
-			p.heldBack[d] = errMdboxFolder
+		if err := p.planMdboxFolder(ctx, d, taken[d.path]); err != nil {
+			return err
+		}
+		taken[d.path] = true
+		for a := d; p.heldBack[d] != nil && a.removed(); a = a.parent {
+			above[a] = true // it is still created if another entry needs it
 		}
 	}
-	p.dirs = slices.DeleteFunc(p.dirs, func(d *directory) bool {
-		return p.heldBack[d] != nil || slices.ContainsFunc(d.children, func(c *directory) bool { return p.heldBack[c] != nil })
-	})
+	p.dirs = slices.DeleteFunc(p.dirs, func(d *directory) bool { return above[d] })
 	return nil
 }
 
-// returnsWithStorage reports whether a dbox folder has no storage, or one that returns as it was at the folder's removal.
-func (p *plan) returnsWithStorage(folder *directory) bool {
-	path := p.tree.mdboxStorageOf(folder)
-	if path == "" {
-		return true
-	} else if exists(path, ".") && !p.inClosed(path) {
-		return false
+// planMdboxFolder ignores an sdbox folder. Taken means that a newer folder returns to its path.
+func (p *plan) planMdboxFolder(ctx context.Context, d *directory, taken bool) error {
+	storage := p.tree.mdboxStorageOf(d)
+	if storage == "" || !taken && p.returnsWithStorage(d, storage) {
+		return nil
 	}
-	i := slices.IndexFunc(p.dirs, func(d *directory) bool { return d.path == path })
-	if i < 0 {
+	deleted, err := p.indexDeleted(ctx, d)
+	switch log := d.controlFile(maildir.IndexLogFile); {
+	case err != nil:
+		return fmt.Errorf("read the index in %q: %w", d.path, err)
+	case deleted || d.byServer: // it returns empty
+		p.note(noteMdbox)
+	case log == nil || log.isLive():
+	case taken || exists(d.path, ".") && !isUnfinished(d.path, d.attr):
+		p.heldBack[d] = errMdboxFolderExists
+	case !exists(storage, ".") && p.selectedDir(storage) == nil:
+		p.heldBack[d] = fmt.Errorf("the mdbox's storage is missing too; restore %q", filepath.Dir(storage))
+	case d.path == p.Path:
+		p.needsResync = true
+	default:
+		p.heldBack[d] = errMdboxFolder
+	}
+	return nil
+}
+
+// selectedDir returns the newest directory of a path, or nil.
+func (p *plan) selectedDir(path string) *directory {
+	if i := slices.IndexFunc(p.dirs, func(d *directory) bool { return d.path == path }); i >= 0 {
+		return p.dirs[i]
+	}
+	return nil
+}
+
+// returnsWithStorage reports whether a folder's storage returns as it was at the folder's removal.
+func (p *plan) returnsWithStorage(folder *directory, path string) bool {
+	storage := p.selectedDir(path)
+	if exists(path, ".") && !p.inClosed(path) {
+		return false
+	} else if storage == nil {
 		return exists(path, ".") // an interrupted restore has returned it
 	}
-	log := p.dirs[i].controlFile(maildir.MapLogFile)
-	return log == nil || time.Duration(min(log.Attr.Mtime, log.Deleted)-folder.deleted) <= removalTime // the mtime is from another clock
+	log := storage.controlFile(maildir.MapLogFile)
+	if log == nil || log.Attr.Mtime <= folder.deleted {
+		return true
+	}
+	// A change after the inbox's removal overlaps the removal of the whole mdbox, or is from a clock that is ahead.
+	inbox := p.selectedDir(filepath.Join(filepath.Dir(path), maildir.DboxInbox))
+	return inbox != nil && log.Attr.Mtime > inbox.deleted
 }
 
 // controlFile returns the newest file of a name that a removed directory had, or nil.

@@ -9,27 +9,27 @@ import (
 
 // The times count from the folder's removal.
 func TestMdboxFolderNeedsItsStorageAsItWas(t *testing.T) {
+	const never = 0
 	for _, c := range []struct {
-		changed, removed time.Duration
-		want             bool
+		changed, inboxRemoved time.Duration
+		want                  bool
 	}{
 		{-time.Hour, time.Second, true},
-		{-time.Hour, 2 * time.Hour, true},
-		{time.Hour, 2 * time.Hour, false},
+		{-time.Hour, never, true},
+		{time.Second, time.Hour, false},
+		{time.Second, never, false},
 		{time.Hour, time.Second, true}, // the mail host's clock is ahead
 	} {
-		top := &directory{path: t.TempDir()}
-		child := func(parent *directory, name string) *directory {
-			return &directory{path: parent.path + "/" + name, parent: parent}
-		}
-		storage, log := child(top, maildir.MdboxStorage), &file{}
-		log.Name, log.Attr.Mtime, log.Deleted = maildir.MapLogFile, int64(c.changed), int64(c.removed)
+		top := t.TempDir() + "/"
+		storage, log := &directory{path: top + maildir.MdboxStorage}, &file{}
+		log.Name, log.Attr.Mtime = maildir.MapLogFile, int64(c.changed)
 		storage.control = []*file{log}
-		folder := child(child(child(top, maildir.DboxFolders), "Work"), maildir.DboxMails)
-		dirs := []*directory{storage, folder}
-		p := &plan{restore: &restore{}, tree: &tree{dirs: dirs}, dirs: dirs}
-		if got := p.returnsWithStorage(folder); got != c.want {
-			t.Errorf("with a storage that changed after %v and was removed after %v: %v", c.changed, c.removed, got)
+		p := &plan{restore: &restore{}, dirs: []*directory{storage}}
+		if c.inboxRemoved != never {
+			p.dirs = append(p.dirs, &directory{path: top + maildir.DboxInbox, deleted: int64(c.inboxRemoved)})
+		}
+		if got := p.returnsWithStorage(&directory{}, storage.path); got != c.want {
+			t.Errorf("with a storage that changed after %v, and an inbox that was removed after %v: %v", c.changed, c.inboxRemoved, got)
 		}
 	}
 }

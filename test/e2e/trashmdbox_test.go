@@ -56,7 +56,35 @@ func TestTrashAddsNoFolderToAnotherMdboxStorage(t *testing.T) {
 		ok(t, "removing the folder", os.RemoveAll(work))
 		u.doveadm(t, "force-resync", "-u", u.name, "*")
 		u.wantHeldBack(t, work)
+
+		ok(t, "removing the account", os.RemoveAll(u.home))
+		if u.trashRestore(t, true, mdboxFolderRefused, u.home); exists(work) {
+			t.Error("the folder has returned with its account")
+		}
+		u.wantTen(t, "INBOX", "the account's restore")
 	})
+}
+
+func TestMdboxFoldersStayInTheTrashWithoutTheirStorage(t *testing.T) {
+	u, work := newMdboxUser(t, newBackedUpSiteWithTrash(t))
+	ok(t, "removing the mdbox", os.RemoveAll(u.home+"/mdbox"))
+	for _, path := range []string{u.home + "/mdbox/mailboxes", work + "/dbox-Mails"} {
+		u.trashRestore(t, true, "the mdbox's storage is missing too", path)
+	}
+	u.trashRestore(t, false, "files restored: 1", u.home+"/mdbox")
+	u.wantTen(t, "Work", "the mdbox's restore", "Tax")
+}
+
+func TestNewerMdboxFolderLeavesTheOlderInTheTrash(t *testing.T) {
+	u, work := newMdboxUser(t, newBackedUpSiteWithTrash(t))
+	ok(t, "removing the folder", os.RemoveAll(work))
+	u.doveadm(t, "mailbox", "create", "-u", u.name, "Work")
+	ok(t, "removing the account", os.RemoveAll(u.home))
+	u.trashRestore(t, true, "the mdbox has another folder of this name", u.home)
+	u.doveadm(t, "mailbox", "rename", "-u", u.name, "Work", "New")
+	u.trashRestore(t, true, "doveadm force-resync", work+"/dbox-Mails")
+	u.doveadm(t, "force-resync", "-u", u.name, "*")
+	u.wantTen(t, "Work", "the resync", "Tax")
 }
 
 func TestMdboxFolderReturnsByThePathOfItsIndex(t *testing.T) {
