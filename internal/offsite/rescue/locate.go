@@ -2,6 +2,7 @@ package rescue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -207,6 +208,19 @@ func (a *account) claimTarget(ctx context.Context) error {
 	if err := a.to.SetXattr(ctx, objstore.SetXattr{Ino: top.Ino, Name: a.proofAttr(), Value: []byte("1")}); err != nil {
 		return err
 	}
+	if there, err := a.to.GetAttr(ctx, top.Ino); err != nil || !lostgroup.Closed(there) {
+		return err
+	}
+	lock, err := a.lockTarget(ctx) // a restore that has the lock relies on the account staying closed
+	if err != nil {
+		return err
+	}
+	return errors.Join(lock.whileHeld(ctx, a.openLost), lock.release(ctx))
+}
+
+// openLost gives the target its former owner and mode, unless a restore has opened it.
+func (a *account) openLost(ctx context.Context) error {
+	top := a.top.attr
 	there, err := a.to.GetAttr(ctx, top.Ino)
 	if err == nil && lostgroup.Closed(there) {
 		owner := objstore.SetAttr{Ino: top.Ino, Set: objstore.SetMode | objstore.SetUid | objstore.SetGid, Mode: top.Mode &^ objstore.ModeType, Uid: top.Uid, Gid: top.Gid}

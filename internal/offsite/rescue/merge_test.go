@@ -1,6 +1,7 @@
 package rescue
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"pillarbox/cachefs"
@@ -17,6 +19,8 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/fault"
+	"pillarbox/objstore/locks"
+	"pillarbox/objstore/seal"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd"
 )
@@ -226,6 +230,19 @@ func TestReusedVolumeID(t *testing.T) {
 	}
 }
 
+// lockedStore refuses all locks until they are released. A single-node store would grant each one.
+type lockedStore struct {
+	*seal.Store
+	released atomic.Bool
+}
+
+func (s *lockedStore) Lock(ctx context.Context, r locks.Request) (locks.Answer, error) {
+	if !s.released.Load() {
+		return locks.Answer{}, nil
+	}
+	return s.Store.Lock(ctx, r)
+}
+
 func TestGivenUpAccountIsOpened(t *testing.T) {
 	live := newStore(t, "a")
 	lost := live.fork()
@@ -235,7 +252,21 @@ func TestGivenUpAccountIsOpened(t *testing.T) {
 	cm := live.cm.Clone()
 	cm.Epoch, cm.LostGroups = 2, []objstore.LostGroup{{Stride: 1, Count: 1}}
 	live.Client.SetMap(cm)
-	live.rescue(lost)
+
+	// A restore has taken the lock, and has not yet written its mark.
+	store := &lockedStore{Store: live.Store}
+	err := live.FS.Close()
+	live.must(err)
+	live.FS, err = cachefs.New(store, cachefs.Options{Log: discardLog, Base: t.Context()})
+	live.must(err)
+	var waiting objstore.Attr
+	_, err = live.try(Options{Waiting: func(string) {
+		waiting, _ = live.FS.Lookup(t.Context(), rootDir, "alice")
+		store.released.Store(true)
+	}}, lost)
+	if live.must(err); !lostgroup.Closed(waiting) {
+		t.Errorf("during a restore, the account has mode %o", waiting.Mode)
+	}
 	live.wantFiles("/alice/cur/1")
 	if top, err := live.FS.Lookup(t.Context(), rootDir, "alice"); err != nil || top.Mode != objstore.ModeDir|0o700 {
 		t.Errorf("the account has mode %o: %v", top.Mode, err)
