@@ -28,6 +28,8 @@ const (
 var (
 	errLeftClosed     = errors.New("an unfinished 'trash restore' has left the account closed, and its new mail is deferred")
 	errClosedByBackup = errors.New("an unfinished 'pillarbox restore' from a backup keeps the account closed")
+	errOnlyPart       = errors.New("the trash has only a part of the account in this period; try an earlier --since, or restore it from a backup; " +
+		"if it is restored already, give a later --since")
 )
 
 // markSelection must precede the first file in a closed directory.
@@ -128,8 +130,8 @@ func (r *restore) skipsPartialCopy(t *tree) bool {
 // reportLeftClosed fails a restore that has met a closed directory, and has not opened it.
 func (r *restore) reportLeftClosed() {
 	for _, path := range slices.Compact(r.partial) {
-		if !r.named[path] && !r.refused[path] && !exists(path, ".") {
-			r.fail(path, errors.New("the trash has only a part of the account in this period; try an earlier --since, or restore it from a backup"))
+		if hasWhole := r.named[path] != nil && r.named[path].removed(); !hasWhole && !r.refused[path] {
+			r.fail(path, errOnlyPart)
 		}
 	}
 	slices.Sort(r.leftClosed)

@@ -22,12 +22,14 @@ var (
 	errMdboxFolderExists = errors.New("the mdbox has another folder of this name; unless a backup has restored it, rename that folder and repeat the command")
 )
 
+func (d *directory) isDboxMails() bool { return filepath.Base(d.path) == maildir.DboxMails }
+
 // planMdboxFolders holds back the mdbox folders whose storage does not return with them. It must follow planClosed.
 func (p *plan) planMdboxFolders(ctx context.Context) error {
 	p.heldBack = map[*directory]error{}
 	taken, above := map[string]bool{}, map[*directory]bool{}
 	for _, d := range p.dirs { // newest first
-		if p.snapshot != nil || filepath.Base(d.path) != maildir.DboxMails {
+		if p.snapshot != nil || !d.isDboxMails() {
 			continue
 		}
 		if err := p.planMdboxFolder(ctx, d, taken[d.path]); err != nil {

@@ -62,10 +62,10 @@ type restore struct {
 	account *directory            // the top of the current volume
 	held    bool                  // the current volume has a hold
 
-	named      map[string]bool // paths of the accounts reached so far
-	refused    map[string]bool // those that a check has stopped
-	leftClosed []string        // see reportLeftClosed
-	partial    []string        // see skipsPartialCopy
+	named      map[string]*directory // by path, the oldest of the accounts reached so far
+	refused    map[string]bool       // those that a check has stopped
+	leftClosed []string              // see reportLeftClosed
+	partial    []string              // see skipsPartialCopy
 	encrypted  map[objstore.VolumeID]bool
 }
 
@@ -76,7 +76,7 @@ func (m *Mount) newRestore(seq *Sequence, opt RestoreOptions, from *Snapshot) *r
 	}
 	return &restore{
 		Mount: m, RestoreOptions: opt, result: Restored{Restored: []Item{}, Existing: []Item{}, Failed: []Item{}, Other: []Item{}}, gone: removal{}, ready: map[*directory]error{},
-		encrypted: map[objstore.VolumeID]bool{}, nested: map[string]bool{}, seq: seq, named: map[string]bool{}, refused: map[string]bool{},
+		encrypted: map[objstore.VolumeID]bool{}, nested: map[string]bool{}, seq: seq, named: map[string]*directory{}, refused: map[string]bool{},
 	}
 }
 
@@ -132,7 +132,8 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		return nil
 	}
 	account := r.To.Account(t.top.path)
-	if r.DryRun || t.volume == objstore.RootVolume || !slices.ContainsFunc(files, (*file).holdsMail) {
+	hasMail := slices.ContainsFunc(files, (*file).holdsMail) || slices.ContainsFunc(dirs, (*directory).isDboxMails)
+	if r.DryRun || t.volume == objstore.RootVolume || !hasMail {
 		return r.restoreEntries(ctx, t, files, dirs, (*plan).apply)
 	} else if !exists(account, ".") {
 		return r.restoreEntries(ctx, t, files, dirs, (*plan).applyToNewAccount)
@@ -161,13 +162,13 @@ func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, di
 	var doubt error
 	top := t.top
 	top.replaced = top.removed() && exists(top.path, ".") && !isUnfinished(top.path, top.attr) && !isClosed(top.path)
-	hasSuccessor := top.replaced || top.removed() && r.named[top.path]
+	hasSuccessor := top.replaced || top.removed() && r.named[top.path] != nil
 	reused := hasSuccessor && r.To.path == ""
 	if reused {
 		doubt = r.checkReusedName(top.path)
 	}
 	hasReturned := r.account != nil && r.account.path == top.path && r.account.removed() && !r.account.replaced
-	r.named[top.path] = true
+	r.named[top.path] = top
 	r.seq.NeedsSpace = r.held // otherwise each batch frees its entries
 	p, err := r.newPlan(ctx, t, files, dirs)
 	if err != nil {

@@ -32,27 +32,48 @@ func forEachRestore(t *testing.T, fn func(t *testing.T, home string, command []s
 	}
 }
 
+// runTwiceBehindLock calls waiting once two restores wait for an account's lock, and returns their output.
+func runTwiceBehindLock(t *testing.T, home string, command []string, waiting func()) (output string) {
+	lock, err := os.Create(home + "/.pillarbox-restore.lock")
+	ok(t, "creating the lock", err)
+	defer func() { _ = lock.Close() }()
+	ok(t, "locking", unix.Flock(int(lock.Fd()), unix.LOCK_EX))
+	var restores []*harness.Process
+	for range 2 {
+		p := harness.Daemon(t, exec.Command(harness.Binary(t), command...))
+		harness.Eventually(t, "the restore waits", func() bool { return strings.Contains(p.Log(), "waiting for another restore") })
+		restores = append(restores, p)
+	}
+	waiting()
+	ok(t, "unlocking", lock.Close())
+	for _, p := range restores {
+		ok(t, "restoring", p.Wait())
+		output += p.Log()
+	}
+	return output
+}
+
+// An mdbox folder has no mail file, but a restore from a backup could be creating the same folder.
+func TestMdboxFolderRestoreTakesTheLock(t *testing.T) {
+	u, work := newMdboxUser(t, newBackedUpSiteWithTrash(t))
+	u.doveadm(t, "mailbox", "delete", "-u", u.name, "Work")
+	runTwiceBehindLock(t, u.home, []string{"trash", "restore", "--dovecot-conf", u.conf, work}, func() {
+		if exists(work) {
+			t.Error("the folder has returned while the account is locked")
+		}
+	})
+	if !exists(work) {
+		t.Error("the folder has not returned")
+	}
+}
+
 func TestMaildirRestoresTakeTurns(t *testing.T) {
 	forEachRestore(t, func(t *testing.T, home string, command []string) {
-		lock, err := os.Create(home + "/.pillarbox-restore.lock")
-		ok(t, "creating the lock", err)
-		defer func() { _ = lock.Close() }()
-		ok(t, "locking", unix.Flock(int(lock.Fd()), unix.LOCK_EX))
-		var restores []*harness.Process
-		for range 2 {
-			p := harness.Daemon(t, exec.Command(harness.Binary(t), command...))
-			harness.Eventually(t, "the restore waits", func() bool { return strings.Contains(p.Log(), "waiting for another restore") })
-			restores = append(restores, p)
-		}
-		if names, err := os.ReadDir(home + "/mail/.Work/cur"); err != nil || len(names) > 0 {
-			t.Errorf("while the account is locked, the folder has %d messages: %v", len(names), err)
-		}
-		ok(t, "unlocking", lock.Close())
-		var output string
-		for _, p := range restores {
-			ok(t, "restoring", p.Wait())
-			output += p.Log()
-		}
+		output := runTwiceBehindLock(t, home, command, func() {
+			if names, err := os.ReadDir(home + "/mail/.Work/cur"); err != nil || len(names) > 0 {
+				t.Errorf("while the account is locked, the folder has %d messages: %v", len(names), err)
+			}
+		})
 		if counts := regexp.MustCompile(`restored:? [1-9]\d*`).FindAllString(output, -1); len(counts) != 1 {
 			t.Errorf("want mail from one of the restores:\n%s", output)
 		}

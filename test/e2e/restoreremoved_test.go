@@ -238,6 +238,12 @@ func TestTrashSkipsAPartlyRestoredAccount(t *testing.T) {
 		ok(t, "removing the partial account", os.RemoveAll(home))
 		if purged {
 			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
+			// Neither a new home nor its own entries are the removed account.
+			s.writeInbox(t, user, 1)
+			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
+			ok(t, "removing the new mail", os.RemoveAll(home+"/Maildir"))
+			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
+			ok(t, "removing the new home", os.RemoveAll(home))
 			s.restore(t, "restored the whole account", home)
 		} else {
 			wantOutput(t, false, "skipped the partly restored account", "trash", "restore", home)
