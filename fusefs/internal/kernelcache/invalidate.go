@@ -14,6 +14,14 @@ func (c *Cluster) Resized(ino objstore.Ino, size uint64) { c.cache.Sizes.resized
 
 // Stale implements cachefs.Kernel.
 func (c *Cluster) Stale(e objstore.Event) (until time.Time) {
+	if e.UnnamesDir() { // first, so that a program that sees the parent's change finds the move recorded
+		from, to := entry{e.Dir, e.Name}, entry{e.NewDir, e.NewName}
+		until = later(c.dirNames.expiry(from), c.dirNames.expiry(to))
+		if c.cache.helper.MovesCachedDir(e) { // the other host also waits for the replay
+			c.moves.add(to, 0)
+			until = later(until, c.moves.expiry(to))
+		}
+	}
 	if e.Kind == objstore.Touched && e.Type == objstore.ModeDir {
 		c.cache.AccessChanged(e.Ino)
 	}
@@ -25,15 +33,6 @@ func (c *Cluster) Stale(e objstore.Event) (until time.Time) {
 		if ino != 0 {
 			c.cache.DropAttrs(ino)
 		}
-	}
-	if !e.UnnamesDir() {
-		return until
-	}
-	from, to := entry{e.Dir, e.Name}, entry{e.NewDir, e.NewName}
-	until = later(c.dirNames.expiry(from), c.dirNames.expiry(to))
-	if c.cache.helper.MovesCachedDir(e) { // the other host also waits for the replay
-		c.moves.add(to, 0)
-		until = later(until, c.moves.expiry(to))
 	}
 	return until
 }
