@@ -21,10 +21,11 @@ func Closed(a objstore.Attr) bool { return a.Mode == ClosedMode && a.Uid == 0 &&
 // DefersMode is the sticky bit. With it, a restore closes an account that root owns.
 const DefersMode = 0o1000
 
+// OnlyForRoot reports whether a directory is closed, by a loss or by any kind of restore.
+func OnlyForRoot(uid, mode uint32) bool { return uid == 0 && mode&(DefersMode|0o077) == DefersMode }
+
 // DefersMail reports whether an inode is the top of an account that awaits its restore, or the end of it.
-func DefersMail(a objstore.Attr) bool {
-	return a.Mode&(DefersMode|0o077) == DefersMode && a.Uid == 0 && a.Ino.IsVolumeRoot()
-}
+func DefersMail(a objstore.Attr) bool { return OnlyForRoot(a.Uid, a.Mode) && a.Ino.IsVolumeRoot() }
 
 // RestoreMarkPrefix begins the names of the files with which an unfinished restore marks an account.
 // Mail servers, holds and the trash ignore them.

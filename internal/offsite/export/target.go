@@ -44,7 +44,7 @@ func (t Target) Interrupted() bool { return isOwn(t.Dir) && isOwn(t.mark()) }
 // isClosed reports whether only root can have written into the directory.
 func (t Target) isClosed() bool {
 	var st syscall.Stat_t
-	return syscall.Stat(t.Dir, &st) == nil && st.Uid == 0 && st.Mode&(lostgroup.DefersMode|0o077) == lostgroup.DefersMode
+	return syscall.Stat(t.Dir, &st) == nil && lostgroup.OnlyForRoot(st.Uid, st.Mode)
 }
 
 // Unfinished reports whether an account waits for its restore: it is lost, or a restore has created it.
@@ -53,7 +53,11 @@ func (t Target) Unfinished() bool {
 	if err != nil || !st.IsDir() {
 		return false
 	}
-	return t.Interrupted() || IsLostAccount(t.Dir) || st.Mode().Perm() == 0o700 && isOwn(t.Dir) && t.Check() == nil
+	if t.Interrupted() || IsLostAccount(t.Dir) {
+		return true
+	}
+	createdButUnmarked := st.Mode().Perm() == ClosedMode.Perm() && isOwn(t.Dir) && t.Check() == nil
+	return createdButUnmarked
 }
 
 // ErrNotEmpty is the error of Check for a directory with other contents.
