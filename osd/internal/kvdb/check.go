@@ -77,7 +77,7 @@ func checkFiles(d *dbFiles) (*dbFiles, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(d.keyRegistry(), d.logHeaders()); err != nil {
+	if err := cmp.Or(d.keyRegistry(), d.logHeaders(), d.lastValueLog()); err != nil {
 		return nil, err
 	}
 	for _, id := range slices.Sorted(maps.Keys(manifest.Tables)) { // roughly in disk order
@@ -198,7 +198,7 @@ func (d *dbFiles) logs() error {
 	slices.Sort(paths)
 	for i, path := range paths {
 		l, err := readTableLog(path)
-		if err != nil {
+		if err := cmp.Or(err, l.fatal); err != nil {
 			return err
 		}
 		switch {
@@ -227,6 +227,7 @@ type tableLog struct {
 	first, last uint64 // 0: none
 	end         int64  // behind the last whole transaction
 	more        bool   // something that is no whole transaction follows
+	fatal       error  // damage on which Badger's replay fails
 }
 
 func readTableLog(path string) (l tableLog, err error) {
@@ -240,6 +241,9 @@ func readTableLog(path string) (l tableLog, err error) {
 	for {
 		size, meta, key, value := tableLogRecord(data[at:])
 		if size == 0 {
+			if lengthsOverflow(data[at:]) {
+				l.fatal = &DatabaseError{path, int64(at), "a record has an invalid length"}
+			}
 			break
 		}
 		at += size

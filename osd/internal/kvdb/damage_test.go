@@ -2,10 +2,12 @@ package kvdb
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -344,6 +346,7 @@ func FuzzRecords(f *testing.F) {
 			}
 		}
 		logRecords(data)
+		lengthsOverflow(data)
 	})
 }
 
@@ -385,6 +388,27 @@ func TestDamagedLogHeader(t *testing.T) {
 		}
 		if err := errors.Join(f.Close(), db.Close()); err != nil {
 			t.Fatal(err)
+		}
+	}
+}
+
+func TestLogRecordWithInvalidLength(t *testing.T) {
+	s := newSpecimen(t, harness.Rand(t))
+	overlong, wrapping := bytes.Repeat([]byte{0xff}, 12), binary.AppendUvarint([]byte{0, 0, 8}, math.MaxUint32)
+	for _, name := range []string{"000099.vlog", "00099.mem"} {
+		for _, record := range [][]byte{overlong, append(wrapping, make([]byte, 32)...)} {
+			dir := s.copy(t)
+			path := filepath.Join(dir, name)
+			if err := os.WriteFile(path, append(make([]byte, tableLogHeader), record...), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			for _, readOnly := range []bool{true, false} {
+				_, err := Open(Options{Dir: dir, ReadOnly: readOnly, Log: slog.New(slog.DiscardHandler)})
+				if damage, ok := errors.AsType[*DatabaseError](err); !ok || damage.File != path || damage.Offset != tableLogHeader {
+					t.Fatalf("%s with %x, read-only %v: %v", name, record, readOnly, err)
+				}
+			}
+			s.salvage(t, dir)
 		}
 	}
 }

@@ -1,11 +1,14 @@
 package kvdb
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 )
 
@@ -40,4 +43,29 @@ func keyID(path string) (uint64, error) {
 		return 0, err
 	}
 	return binary.BigEndian.Uint64(id[:]), nil
+}
+
+// lastValueLog checks the only value log that Badger replays.
+func (d *dbFiles) lastValueLog() error {
+	paths, err := filesIn(d.dir, ".vlog")
+	if len(paths) == 0 {
+		return err
+	}
+	l, err := readTableLog(paths[len(paths)-1]) // both kinds of log have the same records
+	return cmp.Or(err, l.fatal)
+}
+
+// lengthsOverflow reports whether a record's header makes Badger fail or panic. Badger takes
+// any other damaged record for the end of the log.
+func lengthsOverflow(record []byte) bool {
+	header := bytes.NewReader(record[min(2, len(record)):])
+	var fields [3]uint64 // the lengths of the key and the value, and the expiry
+	for i := range fields {
+		var err error
+		if fields[i], err = binary.ReadUvarint(header); err != nil {
+			return !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF)
+		}
+	}
+	key, value := uint32(fields[0]), uint32(fields[1])
+	return key <= 1<<16 && value > math.MaxUint32-key
 }
