@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -216,6 +217,7 @@ func (l *load) maildir(w int) string {
 // run works until death has done its deed.
 func (l *load) run(t *testing.T, seed uint64, round int, after time.Duration, death func()) {
 	var wg sync.WaitGroup
+	var dying atomic.Bool // from then on, a write that waits for an eviction of trash can find no space
 	for w := range workers {
 		r := rand.New(rand.NewPCG(seed, uint64(w)))
 		wg.Go(func() {
@@ -224,7 +226,7 @@ func (l *load) run(t *testing.T, seed uint64, round int, after time.Duration, de
 			}
 			for i := 0; ; i++ {
 				if err := l.step(w, fmt.Sprintf("%d.%d", round, i), r); err != nil {
-					if errors.Is(err, unix.ENOSPC) {
+					if errors.Is(err, unix.ENOSPC) && !dying.Load() {
 						t.Errorf("worker %d stopped before the crash: %v", w, err)
 					}
 					return // the mount is gone
@@ -234,6 +236,7 @@ func (l *load) run(t *testing.T, seed uint64, round int, after time.Duration, de
 	}
 	timer := time.NewTimer(after)
 	<-timer.C
+	dying.Store(true)
 	death()
 	wg.Wait()
 	total := 0
