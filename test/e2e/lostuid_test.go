@@ -26,6 +26,7 @@ func TestLostUID(t *testing.T) {
 	g.ledger = newSiteLedger()
 	g.addAccount(publicUser)
 	g.addAccount(mdboxUser)
+	g.deliver("s1", mdboxUser, smallLetter) // concurrent first deliveries to an mdbox can deadlock in Dovecot, also on ext4
 	g.pauseDeliveries(lostUIDPauses, mdboxUser)
 	ok(t, "the mail", g.ledger.check(g.ctx, g.servers["s1"].dovecot))
 }
