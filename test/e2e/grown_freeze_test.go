@@ -34,6 +34,28 @@ const interruptedDelivery = "Inconsistency in map index"
 
 var mdboxRebuild = regexp.MustCompile(`Warning: (fscking index file \S+/dovecot\.map\.index|mdbox \S+: rebuilding indexes)$`)
 
+var cacheMismatch = regexp.MustCompile(`Deleting corrupted cache: reset_id mismatch even after locking \(file_seq=(\d+) != reset_id=(\d+)\)$`)
+
+// isInterruptedPurge reports whether a cache file is one version ahead of its index. Dovecot renames
+// the new file before it logs that version, so a process that is killed there leaves the same on ext4.
+func isInterruptedPurge(line string) bool {
+	m := cacheMismatch.FindStringSubmatch(line)
+	if m == nil {
+		return false
+	}
+	index, err := strconv.Atoi(m[2])
+	return err == nil && m[1] == strconv.Itoa(index+1)
+}
+
+func TestOnlyANewerCacheIsAnInterruptedPurge(t *testing.T) {
+	for cache, want := range map[int]bool{9: false, 11: true, 12: false} {
+		line := fmt.Sprintf("Error: Mailbox INBOX: Deleting corrupted cache: reset_id mismatch even after locking (file_seq=%d != reset_id=10)", cache)
+		if isInterruptedPurge(line) != want {
+			t.Errorf("%s: want %v", line, want)
+		}
+	}
+}
+
 // After a refused append, a process continues with a copy of the log in its memory. It has already
 // advanced an offset, and complains about that copy.
 var (
@@ -188,7 +210,7 @@ func (w *indexWatch) wantIntact() {
 		}
 		private := linesAfter(log, refusedAppend, privateLogDamage)
 		for _, line := range indexDamage.FindAllString(recent, -1) {
-			if !slices.Contains(private, line) {
+			if !slices.Contains(private, line) && !isInterruptedPurge(line) {
 				damage = append(damage, s.name+": "+line)
 			}
 		}
