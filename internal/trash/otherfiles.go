@@ -45,9 +45,7 @@ func (r *restore) withoutOthers(ctx context.Context, t *tree, files []*file) (re
 			r.result.Failed = append(r.result.Failed, it)
 			r.total++
 		default:
-			if wasLock := f.Attr.Size == 0 && maildir.HasRole(f.Name, maildir.DovecotTemporary); !wasLock {
-				r.result.Other = append(r.result.Other, it)
-			}
+			r.result.Other = append(r.result.Other, it)
 			unneeded[f.dir] = len(f.dir.control) == 0
 		}
 	}

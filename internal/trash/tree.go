@@ -83,8 +83,11 @@ func (f *file) isMessage() bool {
 }
 
 // isControl reports whether a mail server derives the file from a folder's contents.
-// Such a file is valid only in the directory that it was made for.
-func (f *file) isControl() bool { return maildir.HasRole(f.Name, maildir.FolderBound) }
+// Such a file is valid only in the directory that it was made for. That includes the
+// temporary file of a Dovecot process that has lost the race to create a lock.
+func (f *file) isControl() bool {
+	return maildir.HasRole(f.Name, maildir.FolderBound) || f.Attr.Size == 0 && maildir.HasRole(f.Name, maildir.LockSource)
+}
 
 // tree gives paths to the trash entries of one volume.
 type tree struct {

@@ -93,10 +93,13 @@ func TestRestoreRemovesTheFolderLockOfAKilledOne(t *testing.T) {
 	})
 }
 
-func TestTrashRestoreDoesNotListDovecotsLocks(t *testing.T) {
+// A Dovecot process that loses the race to create a lock unlinks its temporary file.
+func TestTrashDoesNotListDovecotsLocks(t *testing.T) {
 	home := newTrashSite(t, false).account(t, "example.org", "alice", vmailID)
-	must(t, 0, "sh", "-ec", `cd "$0"; mkdir -p mdbox; touch mailboxes.lock1f2e notes; rm mailboxes.lock1f2e notes`, home)
-	if out := harness.Run(t, "trash", "restore", home); strings.Contains(out, "mailboxes.lock") || !strings.Contains(out, "notes") {
-		t.Errorf("want only the file notes in:\n%s", out)
+	must(t, 0, "sh", "-ec", `cd "$0"; mkdir -p mdbox; touch "$@"; rm "$@"`, home, "mailboxes.lockf264c79d2b09b8d0", "login.locked")
+	for _, command := range []string{"ls", "restore"} {
+		if out := harness.Run(t, "trash", command, home); strings.Contains(out, "mailboxes.lock") || !strings.Contains(out, "login.locked") {
+			t.Errorf("trash %s: want only the file login.locked in:\n%s", command, out)
+		}
 	}
 }

@@ -32,6 +32,7 @@ const (
 
 	DovecotTemporary // becomes a lock or Metadata
 	CourierTemporary // the same, although it is named like a message
+	LockSource       // an empty file that Dovecot links to a lock's name
 	NewDboxFile      // becomes mail in sdbox or mdbox
 	Disposable       // locks, temporary files and caches that the trash does not keep; frozen
 
@@ -77,6 +78,7 @@ var table = []struct {
 	{DovecotTemporary, prefix(TempPrefix).except(newDboxFile)},
 	{DovecotTemporary, expression("temp.", `^temp\..+\.\d+\.[0-9a-f]+$`)}, // in Maildir++, where a dot begins a folder
 	{DovecotTemporary, expression(LockSuffix, `\.lock[0-9a-f]+$`)},
+	{LockSource, expression(LockSuffix, `\.lock[0-9a-f]{16}$`)},
 	{Disposable, prefix(TempPrefix, "temp.")},
 	{DovecotLike, prefix("dovecot.", "dovecot-", ".dovecot.", ".dovecot-")},
 

@@ -29,7 +29,7 @@ var examples = map[Role]string{
 	LockLike | Disposable | Lock | AmbiguousLock:       "subscriptions.lock .subscriptions.lock",
 	LockLike | Disposable | Lock | DovecotLike | Index: "dovecot.index.log.newlock dovecot.map.index.pvt.cache.lock",
 
-	DovecotTemporary:              "mailboxes.lockb62f7e2f4b6f9a56",
+	DovecotTemporary | LockSource: "mailboxes.lockb62f7e2f4b6f9a56",
 	DovecotTemporary | Disposable: ".temp.mx.12.0a1b temp.mx.example.org.12.b62f7e2f4b6f9a56",
 	NewDboxFile | Disposable:      ".temp.1700000000.P12Q0M3.mx",
 	Disposable:                    "temp.txt .nfs0001 alice.lock.mx.65a0c3f1.00001092",
