@@ -130,7 +130,7 @@ func (r *restore) skipsPartialCopy(t *tree) bool {
 // reportLeftClosed fails a restore that has met a closed directory, and has not opened it.
 func (r *restore) reportLeftClosed() {
 	for _, path := range slices.Compact(r.partial) {
-		if hasWhole := r.named[path] != nil && r.named[path].removed(); !hasWhole && !r.refused[path] {
+		if !r.refused[path] {
 			r.fail(path, errOnlyPart)
 		}
 	}

@@ -62,10 +62,10 @@ type restore struct {
 	account *directory            // the top of the current volume
 	held    bool                  // the current volume has a hold
 
-	named      map[string]*directory // by path, the oldest of the accounts reached so far
-	refused    map[string]bool       // those that a check has stopped
-	leftClosed []string              // see reportLeftClosed
-	partial    []string              // see skipsPartialCopy
+	named      map[string]bool // the paths of the accounts reached so far
+	refused    map[string]bool // those that a check has stopped
+	leftClosed []string        // see reportLeftClosed
+	partial    []string        // see skipsPartialCopy
 	encrypted  map[objstore.VolumeID]bool
 }
 
@@ -76,7 +76,7 @@ func (m *Mount) newRestore(seq *Sequence, opt RestoreOptions, from *Snapshot) *r
 	}
 	return &restore{
 		Mount: m, RestoreOptions: opt, result: Restored{Restored: []Item{}, Existing: []Item{}, Failed: []Item{}, Other: []Item{}}, gone: removal{}, ready: map[*directory]error{},
-		encrypted: map[objstore.VolumeID]bool{}, nested: map[string]bool{}, seq: seq, named: map[string]*directory{}, refused: map[string]bool{},
+		encrypted: map[objstore.VolumeID]bool{}, nested: map[string]bool{}, seq: seq, named: map[string]bool{}, refused: map[string]bool{},
 	}
 }
 
@@ -162,14 +162,15 @@ func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, di
 	var doubt error
 	top := t.top
 	top.replaced = top.removed() && exists(top.path, ".") && !isUnfinished(top.path, top.attr) && !isClosed(top.path)
-	hasSuccessor := top.replaced || top.removed() && r.named[top.path] != nil
+	hasSuccessor := top.replaced || top.removed() && r.named[top.path]
 	reused := hasSuccessor && r.To.path == ""
 	if reused {
 		doubt = r.checkReusedName(top.path)
 	}
 	hasReturned := r.account != nil && r.account.path == top.path && r.account.removed() && !r.account.replaced
-	r.named[top.path] = top
-	r.seq.NeedsSpace = r.held // otherwise each batch frees its entries
+	r.named[top.path] = true
+	r.partial = slices.DeleteFunc(r.partial, func(path string) bool { return path == top.path }) // this account is older
+	r.seq.NeedsSpace = r.held                                                                    // otherwise each batch frees its entries
 	p, err := r.newPlan(ctx, t, files, dirs)
 	if err != nil {
 		return r.refuse(ctx, t, err)

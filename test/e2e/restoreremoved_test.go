@@ -244,6 +244,8 @@ func TestTrashSkipsAPartlyRestoredAccount(t *testing.T) {
 			ok(t, "removing the new mail", os.RemoveAll(home+"/Maildir"))
 			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
 			ok(t, "removing the new home", os.RemoveAll(home))
+			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
+			ok(t, "removing the new home again", os.RemoveAll(home))
 			s.restore(t, "restored the whole account", home)
 		} else {
 			wantOutput(t, false, "skipped the partly restored account", "trash", "restore", home)
