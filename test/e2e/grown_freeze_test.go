@@ -34,28 +34,6 @@ const interruptedDelivery = "Inconsistency in map index"
 
 var mdboxRebuild = regexp.MustCompile(`Warning: (fscking index file \S+/dovecot\.map\.index|mdbox \S+: rebuilding indexes)$`)
 
-var cacheMismatch = regexp.MustCompile(`Deleting corrupted cache: reset_id mismatch even after locking \(file_seq=(\d+) != reset_id=(\d+)\)$`)
-
-// isInterruptedPurge reports whether a cache file is one version ahead of its index. Dovecot renames
-// the new file before it logs that version, so a process that is killed there leaves the same on ext4.
-func isInterruptedPurge(line string) bool {
-	m := cacheMismatch.FindStringSubmatch(line)
-	if m == nil {
-		return false
-	}
-	index, err := strconv.Atoi(m[2])
-	return err == nil && m[1] == strconv.Itoa(index+1)
-}
-
-func TestOnlyANewerCacheIsAnInterruptedPurge(t *testing.T) {
-	for cache, want := range map[int]bool{9: false, 11: true, 12: false} {
-		line := fmt.Sprintf("Error: Mailbox INBOX: Deleting corrupted cache: reset_id mismatch even after locking (file_seq=%d != reset_id=10)", cache)
-		if isInterruptedPurge(line) != want {
-			t.Errorf("%s: want %v", line, want)
-		}
-	}
-}
-
 // After a refused append, a process continues with a copy of the log in its memory. It has already
 // advanced an offset, and complains about that copy.
 var (
@@ -83,9 +61,9 @@ func TestGrownSiteFreezes(t *testing.T) {
 		folders = append(folders, newFlaggedFolder(g, user))
 	}
 	appended := newAppendedFolder(g)
-	indexes := indexWatch{g: g, checked: map[string]int{}}
+	indexes := indexWatch{g: g, checked: map[string]int{}, caches: cacheVersions{}}
 	for round := range *freezes {
-		g.step(fmt.Sprint("freeze ", round+1), func() { g.freezeUnderLoad(folders, appended, round) })
+		g.step(fmt.Sprint("freeze ", round+1), func() { g.freezeUnderLoad(folders, appended, indexes.caches, round) })
 		appended.wantAppended(g.servers["s1"])
 		indexes.wantIntact()
 		for _, s := range g.mailHosts() {
@@ -107,7 +85,7 @@ func TestGrownSiteFreezes(t *testing.T) {
 		len(kicks(g.find("mount.s2").Log())), strings.Count(g.find("mount.s2").Log(), "uncommitted changes were lost"), indexes.interrupted, g.load)
 }
 
-func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appendedFolder, round int) {
+func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appendedFolder, caches cacheVersions, round int) {
 	healthy, paused := g.servers["s1"], g.servers["s2"]
 	mark := func(s *grownServer, uid imap.UID) {
 		for _, f := range folders {
@@ -146,6 +124,7 @@ func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appended
 		for _, f := range folders {
 			g.deliver(healthy.name, f.user, smallLetter)
 		}
+		caches.record(g.t, healthy, append(g.ledger.users(), appended.user))
 	}()
 	time.Sleep(3 * time.Second) // the woken sessions continue
 	mark(paused, markedAfter)
@@ -190,9 +169,10 @@ func childProcesses(parent int) (pids []int) {
 type indexWatch struct {
 	g           *grownSite
 	checked     map[string]int // bytes of each host's log
-	interrupted int            // mdbox deliveries
-	rebuildDue  bool           // no rebuild has followed the last of them yet
-	rebuilding  bool           // the last check has seen a rebuild
+	caches      cacheVersions
+	interrupted int  // mdbox deliveries
+	rebuildDue  bool // no rebuild has followed the last of them yet
+	rebuilding  bool // the last check has seen a rebuild
 }
 
 // wantIntact checks the lines that were logged since the last call.
@@ -210,7 +190,7 @@ func (w *indexWatch) wantIntact() {
 		}
 		private := linesAfter(log, refusedAppend, privateLogDamage)
 		for _, line := range indexDamage.FindAllString(recent, -1) {
-			if !slices.Contains(private, line) && !isInterruptedPurge(line) {
+			if !slices.Contains(private, line) && !w.caches.isInterruptedPurge(line) {
 				damage = append(damage, s.name+": "+line)
 			}
 		}

@@ -1,0 +1,94 @@
+package e2e
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"testing"
+
+	"pillarbox/internal/core/maildir"
+)
+
+var cacheMismatch = regexp.MustCompile(
+	`(?m)\w\(([^()\s]+@[^()\s]+)\).*Deleting corrupted cache: reset_id mismatch even after locking \(file_seq=(\d+) != reset_id=(\d+)\)$`)
+
+type cacheVersion struct{ user, fileSeq string }
+
+// cacheVersions has the Dovecot cache files that the healthy host has seen before the other one woke up.
+type cacheVersions map[cacheVersion]bool
+
+func (seen cacheVersions) record(t *testing.T, healthy *grownServer, users []string) {
+	for _, user := range users {
+		ok(t, "reading the caches of "+user, seen.readHeaders(user, healthy.home(user)))
+	}
+	log, err := os.ReadFile(healthy.dovecot.log) // Dovecot may have deleted a cache already
+	ok(t, "reading Dovecot's log", err)
+	for _, m := range cacheMismatch.FindAllStringSubmatch(string(log), -1) {
+		seen[cacheVersion{m[1], m[2]}] = true
+	}
+}
+
+func (seen cacheVersions) readHeaders(user, home string) error {
+	const fileSeqAt = 8
+	return filepath.WalkDir(home+"/", func(path string, e fs.DirEntry, err error) error {
+		var cache []byte
+		switch {
+		case err != nil:
+		case e.IsDir() && maildir.IsMessagePart(e.Name()):
+			return fs.SkipDir
+		case e.Name() == "dovecot.index.cache":
+			cache, err = os.ReadFile(path)
+		}
+		if len(cache) >= fileSeqAt+4 {
+			seen[cacheVersion{user, fmt.Sprint(binary.NativeEndian.Uint32(cache[fileSeqAt:]))}] = true
+		}
+		if errors.Is(err, fs.ErrNotExist) { // the load continues
+			return nil
+		}
+		return err
+	})
+}
+
+// isInterruptedPurge reports whether a freeze has left a cache file one version ahead of its index.
+// Dovecot renames the new file before it logs that version, so a process that is killed there leaves
+// the same on ext4. A file that appears only after the freeze is a late rename of the fenced host.
+func (seen cacheVersions) isInterruptedPurge(line string) bool {
+	m := cacheMismatch.FindStringSubmatch(line)
+	if m == nil {
+		return false
+	}
+	index, err := strconv.Atoi(m[3])
+	return err == nil && m[2] == strconv.Itoa(index+1) && seen[cacheVersion{m[1], m[2]}]
+}
+
+func TestOnlyANewerCacheFromAFreezeIsAnInterruptedPurge(t *testing.T) {
+	s := newSite(t)
+	home := s.account(t, "example.org", "alice", vmailID)
+	d := startDovecot(t, s)
+	inject(t, d.lmtp, "LHLO", 1, loadMail(t, 1), func(int) string { return largeUser })
+	d.doveadm(t, "fetch", "-u", largeUser, "hdr.subject", "all")
+	header := regexp.MustCompile(`file_seq \.+ = (\d+)`).FindStringSubmatch(d.doveadm(t, "dump", "-t", "index", home+"/Maildir"))
+	if header == nil {
+		t.Fatal("Dovecot has written no cache")
+	}
+	seq, err := strconv.Atoi(header[1])
+	ok(t, "parsing the cache's version", err)
+	seen := cacheVersions{}
+	ok(t, "reading the caches", seen.readHeaders(largeUser, home))
+	for _, c := range []struct {
+		user         string
+		cache, index int
+		want         bool
+	}{{largeUser, seq, seq - 1, true}, {largeUser, seq, seq + 1, false}, {largeUser, seq + 1, seq, false}, {mdboxUser, seq, seq - 1, false}} {
+		line := fmt.Sprintf("imap(%s)<1><a>: Error: Mailbox INBOX: Deleting corrupted cache: reset_id mismatch even after locking (file_seq=%d != reset_id=%d)",
+			c.user, c.cache, c.index)
+		if seen.isInterruptedPurge(line) != c.want {
+			t.Errorf("%s: want %v", line, c.want)
+		}
+	}
+}
