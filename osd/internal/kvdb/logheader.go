@@ -45,7 +45,8 @@ func keyID(path string) (uint64, error) {
 	return binary.BigEndian.Uint64(id[:]), nil
 }
 
-// lastValueLog checks the only value log that Badger replays.
+// lastValueLog checks the only value log that Badger replays. The database must be closed:
+// a record that is half written to the disk can look like one with an invalid length.
 func (d *dbFiles) lastValueLog() error {
 	paths, err := filesIn(d.dir, ".vlog")
 	if len(paths) == 0 {
