@@ -47,6 +47,9 @@ func (r *restore) stillInTrash(ctx context.Context, t *tree, files []*file, dirs
 	for _, e := range entries {
 		left[e.TrashID] = true
 	}
+	dirs = slices.DeleteFunc(dirs, func(d *directory) bool {
+		return d.volume == t.volume && !slices.ContainsFunc(d.entries, func(id objstore.TrashID) bool { return left[id] })
+	})
 	return slices.DeleteFunc(files, func(f *file) bool { return !left[f.TrashID] }), dirs, err
 }
 

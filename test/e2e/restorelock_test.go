@@ -67,6 +67,19 @@ func TestMdboxFolderRestoreTakesTheLock(t *testing.T) {
 	}
 }
 
+func TestWaitingRestoreSkipsAFolderThatHasLeftTheTrash(t *testing.T) {
+	u, work := newMdboxUser(t, newBackedUpSiteWithTrash(t))
+	write(t, u.home+"/notes", "stays in the trash", 0o600)
+	ok(t, "removing a file", os.Remove(u.home+"/notes"))
+	ok(t, "removing the folder", os.RemoveAll(work))
+	runTwiceBehindLock(t, u.home, []string{"trash", "restore", "--dovecot-conf", u.conf, work + "/dbox-Mails"}, func() {
+		harness.Run(t, "trash", "purge", "--yes", work)
+	})
+	if exists(work) {
+		t.Error("the purged folder has returned")
+	}
+}
+
 func TestMaildirRestoresTakeTurns(t *testing.T) {
 	forEachRestore(t, func(t *testing.T, home string, command []string) {
 		output := runTwiceBehindLock(t, home, command, func() {
