@@ -19,7 +19,7 @@ var errDboxElsewhere = errors.New("from the trash, dbox mail can only return to 
 const (
 	noteResync     = "Dovecot does not show the restored dbox messages yet; run: doveadm force-resync -u USER '*'"
 	noteSdboxFlags = "sdbox messages return from the trash without flags and keywords, because Dovecot has removed those from its index"
-	noteMdbox      = "mdbox keeps expunged mail in its own files, not in the trash; until 'doveadm purge', 'doveadm import' can read it as mdbox_deleted"
+	noteMdbox      = "mdbox keeps expunged mail in its own files, not in the trash; restore it from a backup; until 'doveadm purge', 'doveadm import' can also read it as mdbox_deleted"
 )
 
 // conflicts reports whether other dbox mail has a file's name. An interrupted restore may have

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/core/lostgroup"
 	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
@@ -28,8 +27,6 @@ const (
 var (
 	errLeftClosed     = errors.New("an unfinished 'trash restore' has left the account closed, and its new mail is deferred")
 	errClosedByBackup = errors.New("an unfinished 'pillarbox restore' from a backup keeps the account closed")
-	errOnlyPart       = errors.New("the trash has only a part of the account in this period; try an earlier --since, or restore it from a backup; " +
-		"if it is restored already, give a later --since")
 )
 
 // markSelection must precede the first file in a closed directory.
@@ -113,27 +110,8 @@ func (s selection) covers(other selection, t *tree, dir string) bool {
 		!slices.ContainsFunc(t.dirs, func(d *directory) bool { return d.within(dir) && other.hasDir(d) && !s.hasDir(d) })
 }
 
-// skipsPartialCopy leaves an account in the trash if it was removed while a backup was filling it.
-// It lacks mail and owners, and would take the place of the whole account from before.
-func (r *restore) skipsPartialCopy(t *tree) bool {
-	top := t.top
-	if r.To.IsSet() || !top.removed() || !lostgroup.DefersMail(top.attr) || top.attr.Mode&0o7777&^unix.S_ISGID == closedMode {
-		return false
-	}
-	if top.finished = true; r.includes(top.deleted) {
-		r.partial = append(r.partial, top.path)
-		r.note(fmt.Sprintf("skipped the partly restored account %q that was removed at %s", top.path, time.Unix(0, top.deleted).Format(time.DateTime)))
-	}
-	return true
-}
-
 // reportLeftClosed fails a restore that has met a closed directory, and has not opened it.
 func (r *restore) reportLeftClosed() {
-	for _, path := range slices.Compact(r.partial) {
-		if !r.refused[path] {
-			r.fail(path, errOnlyPart)
-		}
-	}
 	slices.Sort(r.leftClosed)
 	for _, path := range slices.Compact(r.leftClosed) {
 		if !r.DryRun && isClosed(path) {

@@ -65,7 +65,6 @@ type restore struct {
 	named      map[string]bool // the paths of the accounts reached so far
 	refused    map[string]bool // those that a check has stopped
 	leftClosed []string        // see reportLeftClosed
-	partial    []string        // see skipsPartialCopy
 	encrypted  map[objstore.VolumeID]bool
 }
 
@@ -117,8 +116,15 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 	if r.refused[t.top.path] { // this older account must not take the place of the newer one
 		return nil
 	}
-	if r.skipsPartialCopy(t) {
-		return nil
+	if t.isPartialCopy() {
+		selected := r.includes(t.top.deleted)
+		if selected {
+			r.reportPartialCopy(t.top)
+		}
+		if !selected || !r.To.IsSet() { // it must not take the place of the whole account
+			t.top.finished = true
+			return nil
+		}
 	}
 	if err := r.checkLeftClosed(ctx, t); err != nil {
 		return r.refuse(ctx, t, err)
@@ -169,14 +175,14 @@ func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, di
 	}
 	hasReturned := r.account != nil && r.account.path == top.path && r.account.removed() && !r.account.replaced
 	r.named[top.path] = true
-	r.partial = slices.DeleteFunc(r.partial, func(path string) bool { return path == top.path }) // this account is older
-	r.seq.NeedsSpace = r.held                                                                    // otherwise each batch frees its entries
+	r.seq.NeedsSpace = r.held // otherwise each batch frees its entries
 	p, err := r.newPlan(ctx, t, files, dirs)
 	if err != nil {
 		return r.refuse(ctx, t, err)
 	}
 	if hasReturned && slices.ContainsFunc(p.jobs, func(j *job) bool { return errors.Is(j.err, errDboxConflict) }) {
-		return r.refuse(ctx, t, fmt.Errorf("the account has returned as of its last removal; the dbox of its removal at %s stays in the trash, because it has the same file names",
+		return r.refuse(ctx, t, fmt.Errorf("the account has returned as of its last removal; the dbox of its removal at %s stays in the trash, because it has the same file names; "+
+			"restore it from a backup, or move the account aside and repeat the command",
 			time.Unix(0, top.deleted).Format(time.DateTime)))
 	}
 	home, err := p.planHome(ctx)

@@ -105,6 +105,7 @@ func (m *Mount) eachTreeAtPath(ctx context.Context, fn func(*tree) error) error 
 	}
 	var unavailable []error
 	var skipped string
+	var partial []*tree // these come last, so that a restore prefers the original of a message
 	for _, a := range accounts {
 		if a.top.path == skipped { // a restore would put this older account in the place of the newer one
 			continue
@@ -115,10 +116,17 @@ func (m *Mount) eachTreeAtPath(ctx context.Context, fn func(*tree) error) error 
 			skipped = a.top.path
 			continue
 		}
-		if err == nil && t != nil {
+		if err == nil && t != nil && t.isPartialCopy() {
+			partial = append(partial, t)
+		} else if err == nil && t != nil {
 			err = visit(t)
 		}
 		if err != nil {
+			return err
+		}
+	}
+	for _, t := range partial {
+		if err := visit(t); err != nil {
 			return err
 		}
 	}

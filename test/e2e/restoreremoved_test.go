@@ -221,35 +221,3 @@ func TestRestoredMessageHasItsOwnerAtOnce(t *testing.T) {
 	p.Thaw()
 	ok(t, "restoring", p.Wait())
 }
-
-// The admin removes what an interrupted restore has left, and turns to the trash.
-func TestTrashSkipsAPartlyRestoredAccount(t *testing.T) {
-	const messages = 300
-	s := newBackedUpSiteWithTrash(t)
-	t.Setenv("TMPDIR", t.TempDir())
-	for user, purged := range map[string]bool{"alice": false, "bob": true} {
-		home := s.writeInbox(t, user, messages)
-		s.backUp(t)
-		ok(t, "removing the account", os.RemoveAll(home))
-		if purged {
-			harness.Run(t, "trash", "purge", "--yes", home)
-		}
-		s.interruptRestore(t, home+"/Maildir", messages, home)
-		ok(t, "removing the partial account", os.RemoveAll(home))
-		if purged {
-			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
-			// Neither a new home nor its own entries are the removed account.
-			s.writeInbox(t, user, 1)
-			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
-			ok(t, "removing the new mail", os.RemoveAll(home+"/Maildir"))
-			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
-			ok(t, "removing the new home", os.RemoveAll(home))
-			wantOutput(t, true, "the trash has only a part of the account", "trash", "restore", home)
-			ok(t, "removing the new home again", os.RemoveAll(home))
-			s.restore(t, "restored the whole account", home)
-		} else {
-			wantOutput(t, false, "skipped the partly restored account", "trash", "restore", home)
-		}
-		wantOwnedFiles(t, home, messages)
-	}
-}

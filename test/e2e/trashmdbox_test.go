@@ -98,3 +98,17 @@ func TestMdboxFolderReturnsByThePathOfItsIndex(t *testing.T) {
 	u.doveadm(t, "purge", "-u", u.name)
 	u.wantTen(t, "Work", "the resync", "Tax")
 }
+
+func TestTrashReturnsAnOlderMdboxAfterTheNewerIsMovedAside(t *testing.T) {
+	u, _ := newMdboxUser(t, newBackedUpSiteWithTrash(t))
+	ok(t, "removing the account", os.RemoveAll(u.home))
+	mkdir(t, u.home, vmailID, 0o700)
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "New")
+	ok(t, "LOGOUT", c.Logout().Wait())
+	ok(t, "removing the new home", os.RemoveAll(u.home))
+	u.trashRestore(t, true, "move the account aside and repeat the command", u.home)
+	ok(t, "moving the account aside", os.Rename(u.home, u.home+".new"))
+	u.trashRestore(t, false, "files restored", u.home)
+	u.wantTen(t, "Work", "the second restore")
+}

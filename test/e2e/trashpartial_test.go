@@ -1,0 +1,88 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"pillarbox/test/harness"
+)
+
+const (
+	partialMessages = 300
+	partialError    = "was only partly restored when it was removed"
+)
+
+// removeHalfRestored removes an account, calls between, and removes what an interrupted restore has left.
+func (s backedUpSite) removeHalfRestored(t *testing.T, home string, between func()) {
+	t.Setenv("TMPDIR", t.TempDir())
+	s.backUp(t)
+	ok(t, "removing the account", os.RemoveAll(home))
+	between()
+	s.interruptRestore(t, home+"/Maildir", partialMessages, home)
+	ok(t, "removing the partial account", os.RemoveAll(home))
+}
+
+func TestTrashSkipsAPartlyRestoredAccount(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	home := s.writeInbox(t, "alice", partialMessages)
+	s.removeHalfRestored(t, home, func() {})
+	out, err := exec.Command(harness.Binary(t), "trash", "restore", home).CombinedOutput()
+	advice := regexp.MustCompile(partialError + `.* --since (\S+)`).FindSubmatch(out)
+	if err == nil || advice == nil {
+		t.Fatalf("want a failure that names a time: %v\n%s", err, out)
+	}
+	wantOwnedFiles(t, home, partialMessages)
+	ok(t, "removing a message", os.Remove(inboxFile(home, 0)))
+	wantOutput(t, false, "files restored: 1 ", "trash", "restore", "--since", string(advice[1]), home)
+}
+
+// A delivery can create a home before or after the interrupted restore.
+func TestTrashTakesNoOtherHomeForTheWholeAccount(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	home := s.writeInbox(t, "bob", partialMessages)
+	fails := func() {
+		t.Helper()
+		wantOutput(t, true, partialError, "trash", "restore", home)
+	}
+	s.removeHalfRestored(t, home, func() {
+		harness.Run(t, "trash", "purge", "--yes", home)
+		ok(t, "removing the earlier home", os.RemoveAll(s.writeInbox(t, "bob", 1)))
+	})
+	fails() // returns the earlier home
+	fails()
+	ok(t, "removing the new mail", os.RemoveAll(home+"/Maildir"))
+	fails()
+	ok(t, "removing the new home", os.RemoveAll(home))
+	fails()
+	ok(t, "removing the new home again", os.RemoveAll(home))
+	s.restore(t, "restored the whole account", home)
+	wantOwnedFiles(t, home, partialMessages)
+}
+
+func TestTrashPrefersOriginalsToAPartlyRestoredAccount(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	for user, purged := range map[string]bool{"alice": false, "bob": true} {
+		home, target := s.writeInbox(t, user, partialMessages), s.writeInbox(t, user+"2", 0)+"/Maildir/.Old"
+		write(t, home+"/Maildir/dovecot-keywords", "0 Work\n", 0o644)
+		for i := range partialMessages {
+			ok(t, "setting a keyword", os.Rename(inboxFile(home, i), inboxFile(home, i)+"a"))
+		}
+		s.removeHalfRestored(t, home, func() {
+			if purged {
+				harness.Run(t, "trash", "purge", "--yes", home)
+			}
+		})
+		wantOutput(t, true, partialError, "trash", "restore", "--to", target, home)
+		all, err := filepath.Glob(target + "/cur/*")
+		ok(t, "listing the folder", err)
+		labelled := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !strings.HasSuffix(name, ":2,Sa") })
+		if len(all) == 0 || !purged && (len(all) != partialMessages || len(labelled) != partialMessages) {
+			t.Errorf("%s: %d messages have returned, %d with their keyword", user, len(all), len(labelled))
+		}
+	}
+}
