@@ -244,12 +244,12 @@ vet:
 unit: runner
 	$(RUNNER) -race "$(RACE)" -bulk '$(BULK)' $(UNIT_PACKAGES)
 
-# Go fuzzes one target of one package at a time.
+# Go fuzzes one target of one package at a time. By default it spends up to a minute on minimizing each new input.
 fuzz:
 	@grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*_test.go:func | |' | \
 	while read -r package target; do \
 		echo "go test -fuzz ^$$target$$ -fuzztime $(FUZZTIME) $$package"; \
-		go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$package; \
+		go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 100x $$package; \
 	done
 
 # The whole trace of each failed schedule goes to bin/sim.
