@@ -2,14 +2,16 @@ package kvdb
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"iter"
 	"slices"
 
+	"github.com/dgraph-io/badger/v4/fb"
 	"github.com/dgraph-io/badger/v4/y"
 )
 
-// This file reads the records of damaged files. It does not rely on a table's index,
+// This file reads the records of damaged files. It does not need a table's index,
 // which may be damaged too.
 
 const (
@@ -30,14 +32,17 @@ func (r record) skipped() bool { return len(r.key) == 0 }
 // tableRecords yields the records of all intact blocks in order.
 func tableRecords(data []byte) iter.Seq[record] {
 	return func(yield func(record) bool) {
+		var lengths map[int]int
 		if index, damage := findIndex(data); damage == nil {
-			data = data[:index.start]
+			var end int
+			lengths, end = index.blockLengths()
+			data = data[:min(end, index.start)]
 		} else if len(data) == 0 {
 			yield(record{})
 		}
 		skipping := false
 		for at := 0; at < len(data); {
-			n := snappyLength(data[at:])
+			n := min(cmp.Or(lengths[at], snappyLength(data[at:])), len(data)-at)
 			records, ok := blockRecords(data[at:][:n])
 			if !ok {
 				if !skipping && !yield(record{at: at}) {
@@ -55,6 +60,19 @@ func tableRecords(data []byte) iter.Seq[record] {
 			skipping, at = false, at+n
 		}
 	}
+}
+
+// blockLengths returns the length of the block at each offset, and the end of the last one.
+// Badger decodes more than Snappy, so it can read a block that snappyLength rejects.
+func (index tableIndex) blockLengths() (lengths map[int]int, end int) {
+	lengths = make(map[int]int, index.OffsetsLength())
+	var place fb.BlockOffset
+	for i := range index.OffsetsLength() {
+		if index.Offsets(&place, i) {
+			lengths[int(place.Offset())], end = int(place.Len()), int(place.Offset())+int(place.Len())
+		}
+	}
+	return lengths, end
 }
 
 // snappyLength returns the length of the Snappy block at the start of b, or 0.
