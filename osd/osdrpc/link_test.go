@@ -24,6 +24,7 @@ func TestCanceledCallLeavesBusyLinkConnected(t *testing.T) {
 	if _, err := osdv1.NewPeerClient(c.short).Raft(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	c.short.WaitForStateChange(t.Context(), connectivity.Connecting) // gRPC lets calls pass just before it reports Ready
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, _, err := c.Members(canceled, 0); err == nil {
