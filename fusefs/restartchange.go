@@ -91,11 +91,11 @@ func (r *restarting) read(o op, in *fuse.InHeader, k restart.Key, isFile *atomic
 }
 
 // remove runs a change that takes away its first name.
-func (r *restarting) remove(o op, in *fuse.InHeader, k restart.Key, execute func() fuse.Status) fuse.Status {
+func (r *restarting) remove(o op, in *fuse.InHeader, k restart.Key, repeats func(restart.Entries) bool, execute func() fuse.Status) fuse.Status {
 	var isFile atomic.Bool
 	began := time.Now()
 	res, outcome := r.change(in, restart.Change{
-		Key: k, Read: r.read(o, in, k, &isFile),
+		Key: k, Read: r.read(o, in, k, &isFile), Repeats: repeats,
 		Execute: func() restart.Result { return restart.Result{Status: r.meter.done(o, in, began, execute())} },
 	})
 	to := k.Names[1]
@@ -114,19 +114,32 @@ func (r *restarting) Rename(_ <-chan struct{}, request *fuse.RenameIn, oldName, 
 	if !r.exempt() && in.Flags&unix.RENAME_EXCHANGE != 0 {
 		r.restarts.Stale(in.Pid) // it may move two directories, and the table tracks only one
 	}
-	return r.remove(opRename, &in.InHeader, k, func() fuse.Status { return r.raw.Rename(nil, &in, oldName, newName) })
+	repeats := func(e restart.Entries) bool { return canRename(&e[0], &e[1], in.Flags) }
+	return r.remove(opRename, &in.InHeader, k, repeats, func() fuse.Status { return r.raw.Rename(nil, &in, oldName, newName) })
 }
+
+// canRename reports whether the kernel passes on a rename whose names have these inodes.
+func canRename(from, to *objstore.Attr, flags uint32) bool {
+	if from.Ino == 0 || to.Ino == 0 {
+		return from.Ino != 0
+	}
+	return flags&unix.RENAME_NOREPLACE == 0 && from.Ino != to.Ino && from.IsDir() == to.IsDir()
+}
+
+func canUnlink(e restart.Entries) bool { return e[0].Ino != 0 && !e[0].IsDir() }
+
+func canRmdir(e restart.Entries) bool { return e[0].IsDir() }
 
 // Unlink implements fuse.RawFileSystem.
 func (r *restarting) Unlink(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
 	in := *request
-	return r.remove(opUnlink, &in, keyOf(&in, name), func() fuse.Status { return r.raw.Unlink(nil, &in, name) })
+	return r.remove(opUnlink, &in, keyOf(&in, name), canUnlink, func() fuse.Status { return r.raw.Unlink(nil, &in, name) })
 }
 
 // Rmdir implements fuse.RawFileSystem.
 func (r *restarting) Rmdir(_ <-chan struct{}, request *fuse.InHeader, name string) fuse.Status {
 	in := *request
-	return r.remove(opRmdir, &in, keyOf(&in, name), func() fuse.Status { return r.raw.Rmdir(nil, &in, name) })
+	return r.remove(opRmdir, &in, keyOf(&in, name), canRmdir, func() fuse.Status { return r.raw.Rmdir(nil, &in, name) })
 }
 
 // createEntry is create for a change that opens no file.

@@ -247,6 +247,38 @@ func TestRestartedChangeReportsItsError(t *testing.T) {
 	}
 }
 
+// Another host removes a name and creates it again, so one slow lookup does not find it. The kernel
+// decides how many lookups a call takes, and the test tries each of them.
+func TestChangeOfANameThatWasBrieflyAbsent(t *testing.T) {
+	m := mountStalling(t)
+	for _, c := range []struct {
+		name           string
+		create, change func(path string) error
+	}{
+		{"rename", createExclusive, func(path string) error { return unix.Rename(path, m.at("alice/new/c")) }},
+		{"unlink", createExclusive, unix.Unlink},
+		{"rmdir", func(path string) error { return os.Mkdir(path, 0o755) }, unix.Rmdir},
+	} {
+		for spare, stalled := 0, true; stalled; spare++ {
+			name := fmt.Sprint(c.name, spare)
+			path := m.at("alice/tmp", name)
+			m.check(c.create(path))
+			m.ask(fmt.Sprint("spare ", spare))
+			m.ask("stall Lookup " + name)
+			p := start(func() error { return c.change(path) })
+			harness.Eventually(t, "the call stalls or returns", func() bool { return m.ask("blocked") != "0" || p.returned() })
+			if stalled = !p.returned(); stalled {
+				time.Sleep(2 * stallLimit)
+			}
+			m.ask("fail absent")
+			err := m.result(name, p)
+			if remains := strings.Contains(m.tree("alice"), name); remains != (err != nil) || !stalled && spare == 0 {
+				t.Errorf("%s: error: %v; the name remains: %v; stalled: %v", name, err, remains, stalled)
+			}
+		}
+	}
+}
+
 // These calls cannot restart, so they keep their directory's lock.
 func TestRenameDoesNotQueueBehindStalledDirectory(t *testing.T) {
 	for _, c := range []stalledCall{

@@ -30,6 +30,7 @@ type stallingStore struct {
 	released chan struct{} // closed when err is set
 	err      error
 	blocked  int // calls since the last command to stall
+	spare    int // calls of that kind that pass first
 
 	steps int  // until an outage begins; 0 if none is planned
 	down  bool // all calls fail
@@ -62,6 +63,9 @@ func (s *stallingStore) block(ctx context.Context, kind string, vol objstore.Vol
 		return objstore.Unavailable
 	}
 	released, blocks := s.released, kind == s.kind && vol != s.bob
+	if blocks && s.spare > 0 {
+		blocks, s.spare = false, s.spare-1
+	}
 	if blocks {
 		s.blocked++
 	}
@@ -180,6 +184,8 @@ func (s *stallingStore) answer(m *Mounted, command string) string {
 	case "fail":
 		if s.err = objstore.NoSpace; kind == "outage" {
 			s.err = objstore.Unavailable
+		} else if kind == "absent" {
+			s.err = objstore.NotFound
 		}
 		fallthrough
 	case "release":
@@ -187,6 +193,8 @@ func (s *stallingStore) answer(m *Mounted, command string) string {
 			s.kind = ""
 			close(s.released)
 		}
+	case "spare":
+		s.spare, _ = strconv.Atoi(kind)
 	case "outage":
 		s.steps, _ = strconv.Atoi(kind)
 	case "recover":

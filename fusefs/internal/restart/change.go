@@ -43,6 +43,9 @@ type Change struct {
 
 	// Read looks up the names. It is nil if the kernel has found them absent.
 	Read func() (Entries, fuse.Status)
+	// Repeats reports whether the kernel sends the request again if its lookups find these entries.
+	// Otherwise it ends the system call with a result of its own. It is set if Read is.
+	Repeats func(Entries) bool
 	// Execute makes the change, unless Read has failed.
 	Execute func() Result
 	// Abandon releases what a result holds, if the kernel never receives it. It may be nil.
@@ -62,6 +65,7 @@ const (
 // call is a change that runs in its own goroutine.
 type call struct {
 	Change
+	pinned   bool          // it must not be detached; guarded by Table.mu
 	movesDir atomic.Bool   // it moves a directory into another one
 	done     chan struct{} // closed when the next three fields are set
 	read     bool
@@ -96,7 +100,7 @@ func (t *Table) Run(thread uint32, ch Change) (Result, Outcome) {
 		return ch.Execute(), Executed
 	}
 	c := &call{Change: ch, done: make(chan struct{})}
-	go c.run(earlier)
+	go t.run(c, earlier)
 	if t.detachWhenSlow(thread, c) {
 		return Result{Status: Stale}, Detached
 	}
@@ -121,7 +125,7 @@ func awaitAll(calls []*call) {
 	}
 }
 
-func (c *call) run(earlier []*call) {
+func (t *Table) run(c *call, earlier []*call) {
 	defer close(c.done)
 	tuning.GrowStack()
 	awaitAll(earlier)
@@ -129,10 +133,24 @@ func (c *call) run(earlier []*call) {
 		if c.before, c.result.Status = c.Read(); !c.result.Status.Ok() {
 			return
 		}
+		// Another host has changed a name, and may change it back before Execute. A restarted
+		// call would then report an error such as ENOENT for a change that was made.
+		if !c.Repeats(c.before) && !t.pin(c) {
+			c.result.Status = Stale
+			return
+		}
 	}
 	c.read = true
 	c.movesDir.Store(len(c.Changed()) == 2 && c.Names[0].Dir != c.Names[1].Dir && c.before[0].IsDir())
 	c.result = c.Execute()
+}
+
+// pin keeps a call under the kernel's locks. It returns false if the call is detached already.
+func (t *Table) pin(c *call) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c.pinned = c.record == nil
+	return c.pinned
 }
 
 // detachWhenSlow returns false if the call ends within its limit, or its thread cannot restart.
@@ -159,7 +177,7 @@ func (t *Table) detachWhenSlow(thread uint32, c *call) bool {
 func (t *Table) detach(thread uint32, c *call, in caller.Syscall) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if wait.Closed(c.done) || !t.mayRestart(thread) {
+	if wait.Closed(c.done) || c.pinned || !t.mayRestart(thread) {
 		return false
 	}
 	if c.record = t.journal.add(thread, c.Names[0]); c.record == nil {

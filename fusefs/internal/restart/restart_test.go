@@ -57,6 +57,7 @@ func (r *slowRename) change() Change {
 	return Change{
 		Key: Key{Names: [2]Name{source, target}}, Limit: limit,
 		Read:    func() (Entries, fuse.Status) { return Entries{{Ino: 7, Mode: objstore.ModeRegular}}, fuse.OK },
+		Repeats: func(e Entries) bool { return e[0].Ino != 0 },
 		Abandon: func(Result) { r.abandoned.Add(1) },
 		Execute: func() (res Result) {
 			time.Sleep(time.Second)
@@ -103,6 +104,24 @@ func TestDetachedChangeRunsOnce(t *testing.T) {
 		}
 		if res := m.run(t, 1, r.change(), Repeated); res.Out.Fh != 1 || r.executed.Load() != 1 || r.abandoned.Load() != 0 {
 			t.Errorf("got result %d after %d executions", res.Out.Fh, r.executed.Load())
+		}
+		m.wantIdle(t)
+	})
+}
+
+// Another host removes the source before Read, and creates it again before Execute.
+func TestChangeThatTheKernelWouldNotRepeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, r := newMount(), &slowRename{}
+		ch := r.change()
+		ch.Read = func() (Entries, fuse.Status) { return Entries{}, fuse.OK }
+		if res := m.run(t, 1, ch, Executed); res.Out.Fh != 1 {
+			t.Errorf("got result %d", res.Out.Fh)
+		}
+		ch.Read = func() (Entries, fuse.Status) { time.Sleep(time.Second); return Entries{}, fuse.OK }
+		m.run(t, 2, ch, Detached)
+		if _, _, ok := m.Before(2, source); ok || r.executed.Load() != 1 {
+			t.Errorf("the restarted call sees former names: %v; executions: %d", ok, r.executed.Load())
 		}
 		m.wantIdle(t)
 	})
