@@ -12,13 +12,16 @@ import (
 
 // roomToGrow is nil while the OSD may take what makes it grow. One host's store
 // goes by the reserve alone, and by what waits to be shipped.
-func (o *OSD) roomToGrow() error {
+func (o *OSD) roomToGrow() error { return o.roomGiven(o.eng.DiskRoom()) }
+
+// roomGiven is roomToGrow with an earlier result of DiskRoom.
+func (o *OSD) roomGiven(disk error) error {
 	if o.opt.Grow != nil {
 		if err := o.opt.Grow(); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(o.eng.DiskRoom(), o.eng.DatabaseRoom())
+	return cmp.Or(disk, o.eng.DatabaseRoom())
 }
 
 // makeRoom is roomToGrow for who would be refused: what was freed, and has its room

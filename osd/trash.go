@@ -71,7 +71,7 @@ func (o *OSD) evictForRoom() error {
 	defer o.evicting.Unlock()
 	for {
 		if err := o.eng.DiskRoom(); !errors.Is(err, objstore.NoSpace) || o.opt.Follows || o.Map().IsWitness(o.opt.ID) || ctx.Err() != nil {
-			return o.roomToGrow()
+			return o.roomGiven(err) // before a second check, another write could take the space
 		}
 		// Garbage goes before the trash, unless the disk is too full even for compaction.
 		if !o.eng.CanCompact() && (o.eng.DatabaseRoom() != nil || o.expirer.Evictable(ctx) < o.eng.Shortage() || !o.expirer.Evict(ctx)) {
