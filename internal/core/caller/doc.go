@@ -13,7 +13,7 @@
 // # Reused IDs
 //
 // An ID identifies a thread only while that thread waits for the mount's response. To refer to its
-// process later, call Processes.Open before responding.
+// process later, call Processes.Open before responding, or note the time for Processes.StartedAfter.
 //
 // # Requests from execve
 //

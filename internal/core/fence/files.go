@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/core/caller"
@@ -17,7 +18,8 @@ type File struct {
 	Failed bool // an earlier process of the mount has lost its data or its lock
 
 	tracked atomic.Bool
-	thread  uint32 // its user; set when it is tracked
+	thread  uint32    // its user; set when it is tracked
+	since   time.Time // of that; a thread that has started later has only reused the ID
 }
 
 // fileTable tracks the handles of a cluster's mount that can write or have taken a lock.
@@ -46,7 +48,7 @@ func (t *fileTable) track(h *File, thread uint32) (first bool) {
 	v := h.Ino().Volume()
 	t.mu.Lock()
 	t.tracked[v]++
-	h.thread = thread
+	h.thread, h.since = thread, time.Now()
 	t.countUser(h, 1)
 	t.mu.Unlock()
 	fence := func() {
@@ -128,7 +130,7 @@ func (t *fileTable) lift(h *File) {
 func (t *fileTable) check(thread uint32, v objstore.VolumeID, match func(objstore.Ino) bool) error {
 	fenced, _ := t.in(v)
 	for _, h := range fenced {
-		if thread != 0 && match(h.Ino()) && t.callers.ActsFor(thread, h.thread) {
+		if thread != 0 && match(h.Ino()) && t.callers.ActsFor(thread, h.thread) && !t.callers.StartedAfter(h.thread, h.since) {
 			return fmt.Errorf("process %d must close inode %v, whose locks or changes were lost: %w", h.thread, h.Ino(), objstore.Fenced)
 		}
 	}

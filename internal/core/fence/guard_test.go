@@ -128,6 +128,27 @@ func TestFencedFileRestrictsProcessUntilClose(t *testing.T) {
 	})
 }
 
+func TestFencesSpareAProcessWithAReusedID(t *testing.T) {
+	for _, name := range []string{"log", maildir.UIDListLock} {
+		run(t, func(m *mount) {
+			owner := m.host.Start(caller.Session)
+			defer m.Release(m.create(owner, top, name)) // as if a child had inherited it
+			m.loseChanges()
+			time.Sleep(time.Second)
+			next, child := m.host.Reuse(owner), m.host.Start(caller.Session)
+			child.Parent = next.PID
+			for _, p := range []*callertest.Process{next, child} {
+				m.want("unlink by a later process", m.unlink(p, top, maildir.UIDListFile), nil)
+				f := m.create(p, top, fmt.Sprint("index", p.PID))
+				m.Locked(f, p.PID)
+				if m.Release(f); p.HasEnded() {
+					m.Errorf("process %d was killed for another one's %s", p.PID, name)
+				}
+			}
+		})
+	}
+}
+
 func TestFencedProcessPublishesNoFile(t *testing.T) {
 	for role, want := range map[caller.Role]error{caller.NotDovecot: objstore.Fenced, caller.Agent: nil} {
 		run(t, func(m *mount) {

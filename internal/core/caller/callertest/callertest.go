@@ -39,6 +39,16 @@ func (h *Host) Start(role caller.Role) *Process {
 	return p
 }
 
+// Reuse ends a process, and starts another one with its ID.
+func (h *Host) Reuse(old *Process) *Process {
+	old.Exit()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := &Process{PID: old.PID, role: old.role, started: time.Now()}
+	h.processes[p.PID-1] = p
+	return p
+}
+
 func (h *Host) find(pid uint32) *Process {
 	h.mu.Lock()
 	defer h.mu.Unlock()

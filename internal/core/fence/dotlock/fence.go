@@ -54,7 +54,9 @@ func (t *Table) GuardFile(ctx context.Context, thread uint32, ino objstore.Ino) 
 
 // HasLost reports whether a thread has lost a lock of this name in a volume, and has not acquired it again.
 func (t *Table) HasLost(thread uint32, v objstore.VolumeID, name string) bool {
-	return slices.ContainsFunc(t.in(v), func(l *lock) bool { return l.thread == thread && l.at.Name == name && l.lost.Load() })
+	return slices.ContainsFunc(t.in(v), func(l *lock) bool {
+		return l.thread == thread && l.at.Name == name && l.lost.Load() && !t.callers.StartedAfter(thread, l.since)
+	})
 }
 
 // ForgetLost ends the fence of a thread that no longer relies on its lost locks in a volume.
@@ -94,7 +96,7 @@ func (t *Table) guard(ctx context.Context, thread uint32, v objstore.VolumeID, a
 
 // fence fails if a change relies on the lost lock l.
 func (t *Table) fence(ctx context.Context, l *lock, thread uint32, affects func(Name) (bool, error)) error {
-	if !t.callers.ActsFor(thread, l.thread) {
+	if !t.callers.ActsFor(thread, l.thread) || t.callers.StartedAfter(l.thread, l.since) {
 		return nil
 	}
 	names, err := t.protected(ctx, l.at)

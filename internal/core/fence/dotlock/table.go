@@ -30,6 +30,7 @@ type Name struct {
 type lock struct {
 	at     Name
 	thread uint32
+	since  time.Time     // a thread that has started later has only reused the ID
 	ino    atomic.Uint64 // 0 until it is acquired
 	lost   atomic.Bool
 	unsure atomic.Bool
@@ -61,7 +62,7 @@ func NewTable(fs *cachefs.FS, callers caller.Processes, j *Journal, log *slog.Lo
 			t.free = append(t.free, r)
 			continue
 		}
-		l := &lock{at: Name{r.dir, string(r.name[:r.length])}, thread: r.thread, record: r}
+		l := &lock{at: Name{r.dir, string(r.name[:r.length])}, thread: r.thread, since: time.Now(), record: r}
 		l.ino.Store(r.ino.Load())
 		l.lost.Store(r.lostAt.Load() != 0)
 		l.unsure.Store(r.unsure.Load())
@@ -87,7 +88,7 @@ func (t *Table) add(at Name, thread uint32) *lock {
 	}
 	*r = record{dir: at.Dir, thread: thread}
 	r.length = uint8(copy(r.name[:], at.Name))
-	l, v := &lock{at: at, thread: thread, record: r}, at.Dir.Volume()
+	l, v := &lock{at: at, thread: thread, since: time.Now(), record: r}, at.Dir.Volume()
 	t.volumes[v] = append(slices.Clip(t.volumes[v]), l)
 	return l
 }
