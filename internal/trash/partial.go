@@ -2,7 +2,6 @@ package trash
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,11 +20,8 @@ func (t *tree) isPartialCopy() bool {
 // name is known to be the whole one: a login or a delivery may have created it.
 func (r *restore) reportPartialCopy(top *directory) {
 	removed := time.Unix(0, top.deleted)
-	failure := Item{Folder: top.path, Path: top.path, Error: fmt.Sprintf(
+	r.fail(top.path, fmt.Errorf(
 		"the account was only partly restored when it was removed at %s, so the trash may lack mail; repeat 'pillarbox restore' from the backup; "+
 			"if the account is whole again, leave that removal out with --since %s",
-		removed.Format(time.DateTime), removed.Add(time.Nanosecond).UTC().Format(time.RFC3339Nano))}
-	if !slices.ContainsFunc(r.result.Failed, func(it Item) bool { return it.Path == top.path && it.Error == failure.Error }) { // INBOX takes two passes
-		r.result.Failed = append(r.result.Failed, failure)
-	}
+		removed.Format(time.DateTime), removed.Add(time.Nanosecond).UTC().Format(time.RFC3339Nano)))
 }

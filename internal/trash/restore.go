@@ -108,7 +108,10 @@ func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, erro
 func (r *restore) note(text string) { r.seq.Note(text) }
 
 func (r *restore) fail(dir string, cause error) {
-	r.result.Failed = append(r.result.Failed, Item{Folder: dir, Path: dir, Error: cause.Error()})
+	failure := Item{Folder: dir, Path: dir, Error: cause.Error()}
+	if !slices.ContainsFunc(r.result.Failed, func(it Item) bool { return it.Path == dir && it.Error == failure.Error }) { // INBOX takes two passes
+		r.result.Failed = append(r.result.Failed, failure)
+	}
 }
 
 // fromTrash restores the entries of one volume. A refusal does not stop the other accounts.

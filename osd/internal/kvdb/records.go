@@ -2,7 +2,6 @@ package kvdb
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"iter"
 	"slices"
@@ -42,7 +41,10 @@ func tableRecords(data []byte) iter.Seq[record] {
 		}
 		skipping := false
 		for at := 0; at < len(data); {
-			n := min(cmp.Or(lengths[at], snappyLength(data[at:])), len(data)-at)
+			n := min(lengths[at], len(data)-at)
+			if n == 0 {
+				n = min(snappyLength(data[at:]), len(data)-at)
+			}
 			records, ok := blockRecords(data[at:][:n])
 			if !ok {
 				if !skipping && !yield(record{at: at}) {
