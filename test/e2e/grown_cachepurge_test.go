@@ -19,21 +19,46 @@ var cacheMismatch = regexp.MustCompile(
 
 type cacheVersion struct{ user, fileSeq string }
 
-// cacheVersions has the Dovecot cache files that the healthy host has seen before the other one woke up.
+// cacheVersions has the Dovecot cache files that appeared in a round, before the frozen host woke up.
 type cacheVersions map[cacheVersion]bool
 
-func (seen cacheVersions) record(t *testing.T, healthy *grownServer, users []string) {
-	for _, user := range users {
-		ok(t, "reading the caches of "+user, seen.readHeaders(user, healthy.home(user)))
+// cacheFiles has the version of each cache file, by its path.
+type cacheFiles map[string]cacheVersion
+
+// watch begins a round. Call record before the thaw.
+func (seen cacheVersions) watch(t *testing.T, healthy *grownServer, users []string) (record func()) {
+	read := func() (cacheFiles, string) {
+		files := cacheFiles{}
+		for _, user := range users {
+			ok(t, "reading the caches of "+user, files.readHeaders(user, healthy.home(user)))
+		}
+		log, err := os.ReadFile(healthy.dovecot.log)
+		ok(t, "reading Dovecot's log", err)
+		return files, string(log)
 	}
-	log, err := os.ReadFile(healthy.dovecot.log) // Dovecot may have deleted a cache already
-	ok(t, "reading Dovecot's log", err)
-	for _, m := range cacheMismatch.FindAllStringSubmatch(string(log), -1) {
-		seen[cacheVersion{m[1], m[2]}] = true
+	before, earlier := read()
+	return func() {
+		now, log := read()
+		seen.addNew(before, now, log[len(earlier):])
 	}
 }
 
-func (seen cacheVersions) readHeaders(user, home string) error {
+// addNew also takes the caches that Dovecot has deleted already. It leaves out those from before the round.
+func (seen cacheVersions) addNew(before, now cacheFiles, log string) {
+	for path, v := range now {
+		seen[v] = seen[v] || before[path] != v
+	}
+	gone := cacheVersions{}
+	for path, v := range before {
+		gone[v] = gone[v] || now[path] != v
+	}
+	for _, m := range cacheMismatch.FindAllStringSubmatch(log, -1) {
+		v := cacheVersion{m[1], m[2]}
+		seen[v] = seen[v] || !gone[v]
+	}
+}
+
+func (files cacheFiles) readHeaders(user, home string) error {
 	const fileSeqAt = 8
 	return filepath.WalkDir(home+"/", func(path string, e fs.DirEntry, err error) error {
 		var cache []byte
@@ -45,7 +70,7 @@ func (seen cacheVersions) readHeaders(user, home string) error {
 			cache, err = os.ReadFile(path)
 		}
 		if len(cache) >= fileSeqAt+4 {
-			seen[cacheVersion{user, fmt.Sprint(binary.NativeEndian.Uint32(cache[fileSeqAt:]))}] = true
+			files[path] = cacheVersion{user, fmt.Sprint(binary.NativeEndian.Uint32(cache[fileSeqAt:]))}
 		}
 		if errors.Is(err, fs.ErrNotExist) { // the load continues
 			return nil
@@ -78,17 +103,31 @@ func TestOnlyANewerCacheFromAFreezeIsAnInterruptedPurge(t *testing.T) {
 	}
 	seq, err := strconv.Atoi(header[1])
 	ok(t, "parsing the cache's version", err)
-	seen := cacheVersions{}
-	ok(t, "reading the caches", seen.readHeaders(largeUser, home))
-	for _, c := range []struct {
+	files := cacheFiles{}
+	ok(t, "reading the caches", files.readHeaders(largeUser, home))
+	for i, c := range []struct {
+		before, now  cacheFiles
+		logged       bool // before the thaw
 		user         string
 		cache, index int
 		want         bool
-	}{{largeUser, seq, seq - 1, true}, {largeUser, seq, seq + 1, false}, {largeUser, seq + 1, seq, false}, {mdboxUser, seq, seq - 1, false}} {
+	}{
+		{nil, files, false, largeUser, seq, seq - 1, true},
+		{nil, nil, true, largeUser, seq, seq - 1, true},
+		{files, files, false, largeUser, seq, seq - 1, false},
+		{files, nil, true, largeUser, seq, seq - 1, false},
+		{nil, files, false, largeUser, seq, seq + 1, false},
+		{nil, files, false, largeUser, seq + 1, seq, false},
+		{nil, files, false, mdboxUser, seq, seq - 1, false},
+	} {
 		line := fmt.Sprintf("imap(%s)<1><a>: Error: Mailbox INBOX: Deleting corrupted cache: reset_id mismatch even after locking (file_seq=%d != reset_id=%d)",
 			c.user, c.cache, c.index)
-		if seen.isInterruptedPurge(line) != c.want {
-			t.Errorf("%s: want %v", line, c.want)
+		seen, log := cacheVersions{}, ""
+		if c.logged {
+			log = line
+		}
+		if seen.addNew(c.before, c.now, log); seen.isInterruptedPurge(line) != c.want {
+			t.Errorf("case %d: %s: want %v", i, line, c.want)
 		}
 	}
 }

@@ -100,6 +100,7 @@ func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appended
 	var togglers sync.WaitGroup
 	defer togglers.Wait()
 	defer cancel()
+	recordCaches := caches.watch(g.t, healthy, append(g.ledger.users(), appended.user))
 	mark(paused, markedBefore)
 	for _, f := range folders {
 		togglers.Go(func() { f.toggle(ctx, paused) })
@@ -124,7 +125,7 @@ func (g *grownSite) freezeUnderLoad(folders []*flaggedFolder, appended *appended
 		for _, f := range folders {
 			g.deliver(healthy.name, f.user, smallLetter)
 		}
-		caches.record(g.t, healthy, append(g.ledger.users(), appended.user))
+		recordCaches()
 	}()
 	time.Sleep(3 * time.Second) // the woken sessions continue
 	mark(paused, markedAfter)
