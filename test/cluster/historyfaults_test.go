@@ -79,8 +79,12 @@ func checkHistories(t *testing.T, mode historyMode, rounds int, faultsOf func(*b
 	b.healthy(3)
 	h := &histories{t: t, began: time.Now(), done: map[string][]porcupine.Operation{}, inos: map[uint64]string{}}
 	var hosts []*host
+	options := []string{"timeout=10s"}
+	if mode == withSplitFaults { // reloads must succeed, and a split group waits 10 s for a killed worker
+		options = nil
+	}
 	for i := range historyHosts {
-		point, d := b.cluster.mount(fmt.Sprint("mx", i), "timeout=10s")
+		point, d := b.cluster.mount(fmt.Sprint("mx", i), options...)
 		hosts, b.mounts = append(hosts, &host{id: i, point: point}), append(b.mounts, d)
 	}
 	if mode == inTurns {
