@@ -9,6 +9,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
+	"pillarbox/osd/internal/replica"
 )
 
 // The way of a change: worked out from the group's state, logged, committed, told to those
@@ -52,9 +53,13 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		}
 	}
 	delta, res, at, err := g.Apply(ctx, leaseIn(ctx), r, c, p, cmp.Or(noRoom, o.quotaRefusal(ctx, pg, r, c)))
+	if replica.ShowsState(err) {
+		err = cmp.Or(g.AwaitVisible(ctx, c.Volume(), at), err)
+	}
 	if err != nil {
 		return objstore.Result{}, err
 	}
+	events := objstore.EventsOf(c, res)
 	if dir := quota.ChangedBy(c); dir != 0 {
 		o.domains.Forget(dir)
 	}
@@ -63,6 +68,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	}
 	if len(delta) > 0 {
 		defer g.Clients().Responded(c.Volume())
+		defer g.Clients().EndRename(events)
 	}
 	o.eng.NoteNamed(c)
 	o.afterApply(delta)
@@ -75,7 +81,6 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		}
 	}
 	if p == objstore.Ordered && r.Session != 0 {
-		events := objstore.EventsOf(c, res)
 		if !g.Clients().AwaitsObservers(r.Session, c.Volume(), events) {
 			g.Clients().Notify(r.Session, c.Volume(), events)
 			return res, nil // nobody else caches the volume
@@ -89,9 +94,12 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 		}
 	}
 	_, err = g.Clients().Invalidate(ctx, r.Session, objstore.Push{
-		Volume: c.Volume(), Events: objstore.EventsOf(c, res), Index: res.Index, Attrs: objstore.AttrsOf(res),
+		Volume: c.Volume(), Events: events, Index: res.Index, Attrs: objstore.AttrsOf(res),
 	})
-	return res, err
+	if err != nil {
+		return res, err
+	}
+	return res, g.Clients().AwaitRenames(ctx, c.Volume())
 }
 
 // leaseIn returns the lease that the exported API passes in a context, or nil.

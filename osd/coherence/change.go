@@ -78,8 +78,11 @@ func (g *Group) Invalidate(ctx context.Context, self uint64, p objstore.Push) (o
 		return nil, err
 	}
 	open = map[objstore.Ino]bool{}
+	acked := func(session uint64) {
+		g.settleRenames(func(ack renameAck) bool { return ack == renameAck{session, p.Events[0]} })
+	}
 	for len(sessions) > 0 {
-		unreached, err := g.sessions.broadcast(ctx, sessions, p, open)
+		unreached, err := g.sessions.broadcast(ctx, sessions, p, open, acked)
 		if err != nil {
 			return nil, err
 		}
@@ -110,8 +113,8 @@ func (g *Group) ExcludeOpen(ctx context.Context, self uint64, c objstore.Purge) 
 }
 
 // broadcast sends p to all sessions at once, and waits until each has acknowledged
-// or has no stream. It adds the inodes that they report to open.
-func (t *Sessions) broadcast(ctx context.Context, sessions []uint64, p objstore.Push, open map[objstore.Ino]bool) (unreached []uint64, err error) {
+// or has no stream. It adds the inodes that they report to open, and calls acked at each acknowledgement.
+func (t *Sessions) broadcast(ctx context.Context, sessions []uint64, p objstore.Push, open map[objstore.Ino]bool, acked func(session uint64)) (unreached []uint64, err error) {
 	type sent struct {
 		stream *Subscription
 		ack    <-chan objstore.Ack
@@ -119,7 +122,7 @@ func (t *Sessions) broadcast(ctx context.Context, sessions []uint64, p objstore.
 	var pending []sent
 	send := func(session uint64) {
 		if s := t.Stream(session); s != nil {
-			pending = append(pending, sent{s, s.invalidate(p)})
+			pending = append(pending, sent{s, s.invalidate(p, func() { acked(session) })})
 		} else {
 			unreached = append(unreached, session)
 		}

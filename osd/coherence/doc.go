@@ -11,6 +11,7 @@
 //	suspension.go  expired sessions that may resume in the volumes that no other client has needed
 //	admit.go       the checks that a request passes before it reads or changes a volume
 //	change.go      logging a change, and invalidating the caches of other sessions
+//	renames.go     responses that must not overtake the invalidation of a rename
 //	owners.go      which session may have its changes acknowledged before commit
 //	delegation.go  which session grants locks and executes changes locally, and recall
 //	release.go     sessions that have dropped their cache of a volume and only observe it
@@ -19,7 +20,7 @@
 //	locks.go       the lock table
 //
 // The OSD serves a read after BeginRead. A change passes Admit, is logged by
-// Propose, and ends with Invalidate and Responded.
+// Propose, and ends with Invalidate and Responded. Both call AwaitRenames before they respond.
 //
 // The package reaches the OSD through Host and the Raft group through Replica. It
 // starts no goroutines: the OSD calls Sessions.Expire, Sessions.EndSurvey and Group.ExpiryDue every Tick.

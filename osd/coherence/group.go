@@ -73,13 +73,14 @@ type Group struct {
 	needs       map[need]int // requests in progress
 	owners      map[objstore.VolumeID]owner
 	delegations map[objstore.VolumeID]*delegation
-	inFlight    map[objstore.VolumeID]int // logged changes that await their response
-	changed     chan struct{}             // closed when waiting requests should check again
+	inFlight    map[objstore.VolumeID]int   // logged changes that await their response
+	renames     map[renameAck]chan struct{} // each is closed when it is removed
+	changed     chan struct{}               // closed when waiting requests should check again
 }
 
 // NewGroup returns the client state of a replica that does not lead yet.
 func (t *Sessions) NewGroup(pg uint32, replica Replica) *Group {
-	return &Group{pg: pg, sessions: t, replica: replica, needs: map[need]int{}}
+	return &Group{pg: pg, sessions: t, replica: replica, needs: map[need]int{}, renames: map[renameAck]chan struct{}{}}
 }
 
 // Lead loads the sessions and owners from the state of a new leader. Each session

@@ -119,7 +119,7 @@ func (g *Group) askToRelease(vol objstore.VolumeID, self uint64) {
 		u.nextAsk = now + 1
 		c.volumes[vol] = u
 		if s := g.sessions.Stream(session); s != nil {
-			s.invalidate(objstore.Push{Volume: vol})
+			s.invalidate(objstore.Push{Volume: vol}, func() {})
 		}
 	}
 }

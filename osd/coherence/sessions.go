@@ -270,11 +270,11 @@ func (s *Subscription) wake() {
 	wait.Kick(s.more)
 }
 
-// invalidate sends an invalidation and returns the channel for its acknowledgement.
-func (s *Subscription) invalidate(p objstore.Push) <-chan objstore.Ack {
+// invalidate sends an invalidation and returns the channel for its acknowledgement, which also calls acked.
+func (s *Subscription) invalidate(p objstore.Push, acked func()) <-chan objstore.Ack {
 	done := make(chan objstore.Ack, 1)
 	p.Seq = s.nextSeq()
-	s.request(p, func(a objstore.Ack, _ []locks.Held) { done <- a })
+	s.request(p, func(a objstore.Ack, _ []locks.Held) { acked(); done <- a })
 	return done
 }
 

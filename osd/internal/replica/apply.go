@@ -91,6 +91,9 @@ func (g *Group) Apply(ctx context.Context, lease *objstore.Lease, r objstore.Req
 			g.clients.Responded(c.Volume())
 		}
 	}
+	if err == nil && !entry.Owner {
+		g.clients.BeginRename(r.Session, objstore.EventsOf(c, res))
+	}
 	return delta, res, g.position(entry.Index), err
 }
 

@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -192,8 +194,8 @@ func (g *Group) reached(ctx context.Context, index uint64) error {
 	return w.wait(ctx)
 }
 
-// Read runs ask on the leader's state for a client. The result is committed, and includes
-// every change that was acknowledged before the call. Index is the last entry that it includes.
+// Read runs ask on the leader's state for a client. The result is committed, also if it is an error such as
+// NotFound. It includes every change that was acknowledged before the call. Index is the last entry that it includes.
 func Read[T any](ctx context.Context, g *Group, vol objstore.VolumeID, ask func(volume.View) (T, error)) (answer T, index uint64, err error) {
 	begin := g.clients.BeginRead
 	if objstore.Peeks(ctx) {
@@ -207,10 +209,14 @@ func Read[T any](ctx context.Context, g *Group, vol objstore.VolumeID, ask func(
 	if err == nil {
 		err = g.readStateShared(func(st *engine.State) (err error) { answer, err = ask(st); return err })
 	}
+	if err != nil && !ShowsState(err) {
+		readLock{g}.Unlock()
+		return answer, 0, err
+	}
 	// On a single node, a logged change is final. A cluster's clients treat what they read as
 	// committed, and do not sync it.
 	at, final := g.position(g.executed), g.executed <= g.committed || g.set.opt.ReadUncommitted
-	if !final && err == nil {
+	if !final {
 		// The client that would replay the uncommitted changes may read them. Body IDs are the
 		// exception, because they may still be reassigned.
 		_, bodies := any(answer).([]objstore.Extent)
@@ -218,10 +224,28 @@ func Read[T any](ctx context.Context, g *Group, vol objstore.VolumeID, ask func(
 		final = !bodies && len(bundle.Files) == 0 && g.clients.WillReplay(ctx, vol)
 	}
 	readLock{g}.Unlock()
-	if err != nil || final {
-		return answer, at.index, err
+	if final {
+		return answer, at.index, cmp.Or(g.clients.AwaitRenames(ctx, vol), err)
 	}
-	return answer, at.index, g.AwaitCommit(ctx, at)
+	return answer, at.index, cmp.Or(g.AwaitVisible(ctx, vol, at), err)
+}
+
+// ShowsState reports whether a client learns from an error what a volume contains.
+func ShowsState(err error) bool {
+	kind, _ := errors.AsType[objstore.Kind](err)
+	return slices.Contains([]objstore.Kind{
+		objstore.NotFound, objstore.Exist, objstore.NotDir, objstore.IsDir, objstore.NotEmpty, objstore.Stale, objstore.NoAttr,
+	}, kind)
+}
+
+// AwaitVisible returns when the client in ctx may learn a volume's state at a position.
+func (g *Group) AwaitVisible(ctx context.Context, vol objstore.VolumeID, at Position) error {
+	if !g.set.opt.ReadUncommitted {
+		if err := g.AwaitCommit(ctx, at); err != nil {
+			return err
+		}
+	}
+	return g.clients.AwaitRenames(ctx, vol)
 }
 
 // SearchVolumes begins a search in the leader's state.
