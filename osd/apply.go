@@ -99,6 +99,7 @@ func (o *OSD) Apply(ctx context.Context, pg uint32, r objstore.Request, c objsto
 	if err != nil {
 		return res, err
 	}
+	g.Clients().EndRename(events) // a session that has left the volume does not acknowledge
 	return res, g.Clients().AwaitRenames(ctx, c.Volume())
 }
 

@@ -53,7 +53,7 @@ func (g *Group) settleRenames(match func(renameAck) bool) {
 }
 
 // AwaitRenames returns when the session in ctx has acknowledged the renames that other clients have
-// begun in a volume. A change calls it after its own Invalidate, so that two renames cannot deadlock.
+// begun in a volume. A change calls it after its own EndRename, so that two renames cannot deadlock.
 func (g *Group) AwaitRenames(ctx context.Context, vol objstore.VolumeID) error {
 	lease, ok := objstore.LeaseOf(ctx)
 	if !ok {

@@ -194,8 +194,8 @@ func (g *Group) reached(ctx context.Context, index uint64) error {
 	return w.wait(ctx)
 }
 
-// Read runs ask on the leader's state for a client. The result is committed, also if it is an error such as
-// NotFound. It includes every change that was acknowledged before the call. Index is the last entry that it includes.
+// Read runs ask on the leader's state for a client. The result, even NotFound, is committed, and includes
+// every change that was acknowledged before the call. Index is the last entry that it includes.
 func Read[T any](ctx context.Context, g *Group, vol objstore.VolumeID, ask func(volume.View) (T, error)) (answer T, index uint64, err error) {
 	begin := g.clients.BeginRead
 	if objstore.Peeks(ctx) {
