@@ -17,10 +17,9 @@ const (
 	partialError    = "was only partly restored when it was removed"
 )
 
-// removeHalfRestored removes an account, calls between, and removes what an interrupted restore has left.
+// removeHalfRestored removes an account that has a backup, calls between, and removes what an interrupted restore has left.
 func (s backedUpSite) removeHalfRestored(t *testing.T, home string, between func()) {
 	t.Setenv("TMPDIR", t.TempDir())
-	s.backUp(t)
 	ok(t, "removing the account", os.RemoveAll(home))
 	between()
 	s.interruptRestore(t, home+"/Maildir", partialMessages, home)
@@ -30,6 +29,7 @@ func (s backedUpSite) removeHalfRestored(t *testing.T, home string, between func
 func TestTrashSkipsAPartlyRestoredAccount(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
 	home := s.writeInbox(t, "alice", partialMessages)
+	s.backUp(t)
 	s.removeHalfRestored(t, home, func() {})
 	out, err := exec.Command(harness.Binary(t), "trash", "restore", home).CombinedOutput()
 	advice := regexp.MustCompile(partialError + `.* --since (\S+)`).FindSubmatch(out)
@@ -45,6 +45,7 @@ func TestTrashSkipsAPartlyRestoredAccount(t *testing.T) {
 func TestTrashTakesNoOtherHomeForTheWholeAccount(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
 	home := s.writeInbox(t, "bob", partialMessages)
+	s.backUp(t)
 	fails := func() {
 		t.Helper()
 		wantOutput(t, true, partialError, "trash", "restore", home)
@@ -68,6 +69,7 @@ func TestTrashPrefersOriginalsToAPartlyRestoredAccount(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
 	for user, purged := range map[string]bool{"alice": false, "bob": true} {
 		home, target := s.writeInbox(t, user, partialMessages), s.writeInbox(t, user+"2", 0)+"/Maildir/.Old"
+		s.backUp(t) // only the originals get the keyword
 		write(t, home+"/Maildir/dovecot-keywords", "0 Work\n", 0o644)
 		for i := range partialMessages {
 			ok(t, "setting a keyword", os.Rename(inboxFile(home, i), inboxFile(home, i)+"a"))
