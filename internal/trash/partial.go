@@ -2,11 +2,14 @@ package trash
 
 import (
 	"fmt"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/lostgroup"
+	"pillarbox/internal/core/maildir"
 )
 
 // isPartialCopy reports whether an account was removed while a backup was filling it.
@@ -16,12 +19,38 @@ func (t *tree) isPartialCopy() bool {
 	return top.removed() && lostgroup.DefersMail(top.attr) && top.attr.Mode&0o7777&^unix.S_ISGID != closedMode
 }
 
+// ownDirectories gives the directories of a partial copy the owner of their mail. The interrupted restore
+// has left them to root.
+func (t *tree) ownDirectories() {
+	own := func(d *directory, mail *file) {
+		if d.attr.Uid == 0 {
+			d.attr.Uid, d.attr.Gid = mail.Attr.Uid, mail.Attr.Gid
+		}
+	}
+	seen := map[*directory]bool{t.top.parent: true}
+	for _, f := range t.files {
+		if !f.holdsMail() || f.Attr.Uid == 0 {
+			continue
+		}
+		for d := f.dir; d != nil && !seen[d]; d = d.parent {
+			seen[d] = true
+			own(d, f)
+			for _, child := range d.children {
+				if slices.Contains(maildir.Parts, filepath.Base(child.path)) {
+					own(child, f)
+				}
+			}
+		}
+	}
+}
+
 // reportPartialCopy fails a restore whose period has a partial copy. No other account of that
 // name is known to be the whole one: a login or a delivery may have created it.
 func (r *restore) reportPartialCopy(top *directory) {
 	removed := time.Unix(0, top.deleted)
 	r.fail(top.path, fmt.Errorf(
-		"the account was only partly restored when it was removed at %s, so the trash may lack mail; repeat 'pillarbox restore' from the backup; "+
-			"if the account is whole again, leave that removal out with --since %s",
+		"the account was only partly restored when it was removed at %s, so the trash may lack mail; "+
+			"repeat 'pillarbox restore' from the backup, and then this command, which adds any newer mail and repeats this error; "+
+			"to restore only later deletions, use --since %s",
 		removed.Format(time.DateTime), removed.Add(time.Nanosecond).UTC().Format(time.RFC3339Nano)))
 }

@@ -128,6 +128,7 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 			t.top.finished = true
 			return nil
 		}
+		t.ownDirectories()
 	}
 	if err := r.checkLeftClosed(ctx, t); err != nil {
 		return r.refuse(ctx, t, err)

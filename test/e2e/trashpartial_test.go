@@ -88,3 +88,32 @@ func TestTrashPrefersOriginalsToAPartlyRestoredAccount(t *testing.T) {
 		}
 	}
 }
+
+func TestTrashGivesAPartlyRestoredAccountItsOwner(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	home := s.writeInbox(t, "alice", partialMessages)
+	must(t, 0, "chown", "-R", "--reference", home, home)
+	s.backUp(t)
+	s.removeHalfRestored(t, home, func() { harness.Run(t, "trash", "purge", "--yes", home) })
+	wantOutput(t, true, partialError, "trash", "restore", "--to", "Restored", home)
+	returned, err := filepath.Glob(home + "/Maildir/.Restored/cur/*")
+	if err != nil || len(returned) == 0 {
+		t.Fatalf("no message has returned: %v", err)
+	}
+	wantOwnedFiles(t, home, len(returned))
+	s.restore(t, "restored", home)
+	wantOwnedFiles(t, home, partialMessages)
+}
+
+// The error's advice must also return the mail that arrived after the backup.
+func TestTrashAdviceForAPartlyRestoredAccount(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	home := s.writeInbox(t, "alice", partialMessages)
+	s.backUp(t)
+	write(t, inboxFile(home, partialMessages), "Subject: newer\n\ntext\n", 0o644)
+	s.removeHalfRestored(t, home, func() {})
+	wantOutput(t, true, "repeat 'pillarbox restore' from the backup, and then this command", "trash", "restore", "--dry-run", home)
+	s.restore(t, "restored", home)
+	wantOutput(t, true, "files restored: 1 ", "trash", "restore", home)
+	wantOwnedFiles(t, home, partialMessages+1)
+}
