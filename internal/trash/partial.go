@@ -19,9 +19,10 @@ func (t *tree) isPartialCopy() bool {
 	return top.removed() && lostgroup.DefersMail(top.attr) && top.attr.Mode&0o7777&^unix.S_ISGID != closedMode
 }
 
-// ownDirectories gives the directories of a partial copy the owner of their mail. The interrupted restore
-// has left them to root.
-func (t *tree) ownDirectories() {
+// openDirectories gives the directories of a partial copy the owner of their messages. The interrupted
+// restore has left them to root.
+func (t *tree) openDirectories() {
+	t.top.attr.Mode &^= lostgroup.DefersMode
 	own := func(d *directory, mail *file) {
 		if d.attr.Uid == 0 {
 			d.attr.Uid, d.attr.Gid = mail.Attr.Uid, mail.Attr.Gid
@@ -29,7 +30,7 @@ func (t *tree) ownDirectories() {
 	}
 	seen := map[*directory]bool{t.top.parent: true}
 	for _, f := range t.files {
-		if !f.holdsMail() || f.Attr.Uid == 0 {
+		if !f.isMessage() || f.Attr.Uid == 0 {
 			continue
 		}
 		for d := f.dir; d != nil && !seen[d]; d = d.parent {
@@ -50,7 +51,7 @@ func (r *restore) reportPartialCopy(top *directory) {
 	removed := time.Unix(0, top.deleted)
 	r.fail(top.path, fmt.Errorf(
 		"the account was only partly restored when it was removed at %s, so the trash may lack mail; "+
-			"repeat 'pillarbox restore' from the backup, and then this command, which adds any newer mail and repeats this error; "+
+			"first restore from the trash, which has the newest mail, and then repeat 'pillarbox restore' from the backup; "+
 			"to restore only later deletions, use --since %s",
 		removed.Format(time.DateTime), removed.Add(time.Nanosecond).UTC().Format(time.RFC3339Nano)))
 }

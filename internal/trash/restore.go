@@ -124,11 +124,11 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		if selected {
 			r.reportPartialCopy(t.top)
 		}
-		if !selected || !r.To.IsSet() { // it must not take the place of the whole account
+		if !selected || !r.To.IsSet() || !slices.ContainsFunc(t.files, (*file).isMessage) { // it must not take the place of the whole account
 			t.top.finished = true
 			return nil
 		}
-		t.ownDirectories()
+		t.openDirectories()
 	}
 	if err := r.checkLeftClosed(ctx, t); err != nil {
 		return r.refuse(ctx, t, err)

@@ -112,3 +112,23 @@ func TestTrashReturnsAnOlderMdboxAfterTheNewerIsMovedAside(t *testing.T) {
 	u.trashRestore(t, false, "files restored", u.home)
 	u.wantTen(t, "Work", "the second restore")
 }
+
+// The advice of the refusal must return the mail that is newer than the backup, and double none.
+func TestTrashReplacesAnMdboxFromABackup(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u, _ := newMdboxUser(t, s)
+	s.backUp(t)
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, "Newer")
+	ok(t, "LOGOUT", c.Logout().Wait())
+	ok(t, "removing the account", os.RemoveAll(u.home))
+	s.restore(t, "restored the whole account", "--dovecot-conf", u.conf, u.home)
+	u.trashRestore(t, true, "'doveadm deduplicate'", u.home)
+	ok(t, "moving the account aside", os.Rename(u.home, u.home+".aside"))
+	u.trashRestore(t, false, "files restored", u.home)
+	u.doveadm(t, "import", "-u", u.name, "mdbox:"+u.home+".aside/mdbox", "", "all")
+	u.doveadm(t, "deduplicate", "-u", u.name, "all")
+	for _, folder := range []string{"Work", "Newer"} {
+		u.wantTen(t, folder, "the merge", "Tax")
+	}
+}

@@ -101,6 +101,9 @@ func TestTrashGivesAPartlyRestoredAccountItsOwner(t *testing.T) {
 		t.Fatalf("no message has returned: %v", err)
 	}
 	wantOwnedFiles(t, home, len(returned))
+	if sticky := must(t, 0, "find", home, "-perm", "-1000"); sticky != "" {
+		t.Errorf("still marked as partly restored: %s", sticky)
+	}
 	s.restore(t, "restored", home)
 	wantOwnedFiles(t, home, partialMessages)
 }
@@ -112,8 +115,8 @@ func TestTrashAdviceForAPartlyRestoredAccount(t *testing.T) {
 	s.backUp(t)
 	write(t, inboxFile(home, partialMessages), "Subject: newer\n\ntext\n", 0o644)
 	s.removeHalfRestored(t, home, func() {})
-	wantOutput(t, true, "repeat 'pillarbox restore' from the backup, and then this command", "trash", "restore", "--dry-run", home)
-	s.restore(t, "restored", home)
-	wantOutput(t, true, "files restored: 1 ", "trash", "restore", home)
+	wantOutput(t, true, "first restore from the trash", "trash", "restore", "--dry-run", home)
+	wantOutput(t, true, partialError, "trash", "restore", home)
+	harness.Run(t, s.command("restore", home)...)
 	wantOwnedFiles(t, home, partialMessages+1)
 }
