@@ -136,6 +136,8 @@ func (r *restore) planMessage(ctx context.Context, j *job) error {
 			r.note(noteResized)
 		}
 		return unix.EEXIST
+	} else if r.DryRun && !r.claim(to.path, mailmerge.Identity(base)) {
+		return unix.EEXIST
 	}
 	to.messages[mailmerge.Identity(base)], to.adds = "", true
 	if source.path == to.path && !j.file.dir.removed() {

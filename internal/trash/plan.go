@@ -62,7 +62,10 @@ type plan struct {
 
 // newPlan changes nothing. Files and dirs are the selected ones.
 func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*directory) (*plan, error) {
-	r.folders, r.claimed, r.made, r.account = map[string]*folder{}, map[string]bool{}, map[string]bool{}, t.top
+	r.folders, r.made, r.account = map[string]*folder{}, map[string]bool{}, t.top
+	if !r.DryRun { // only a dry run cannot see the files of its earlier plans
+		clear(r.claimed)
+	}
 	p := &plan{restore: r, tree: t, target: r.To.Account(t.top.path), otherNames: map[*file][]*file{}}
 	r.askLayout(ctx, p.target)
 	files, unneeded := r.withoutOthers(ctx, t, files)
@@ -111,9 +114,15 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	return p, p.adopt()
 }
 
+// claim reserves a name for a job. It returns false if an earlier job has it.
+func (r *restore) claim(dir, name string) bool {
+	taken := r.claimed[placedName{dir, name}]
+	r.claimed[placedName{dir, name}] = true
+	return !taken
+}
+
 func (r *restore) planFile(f *file) error {
-	claimed := r.claimed[f.path()]
-	r.claimed[f.path()] = true
+	claimed := !r.claim(f.dir.path, f.Name)
 	if claimed && maildir.IsDboxFile(f.path()) {
 		return errDboxConflict
 	}

@@ -55,7 +55,7 @@ type restore struct {
 	total   int64
 	ready   map[*directory]error  // directories that exist, or why not
 	folders map[string]*folder    // by path
-	claimed map[string]bool       // paths of other files
+	claimed map[placedName]bool   // other files, and in a dry run also messages
 	made    map[string]bool       // paths of the directories that were created
 	nested  map[string]bool       // by path; see nestsFolders
 	closed  map[string]*directory // by path; see planClosed
@@ -76,6 +76,7 @@ func (m *Mount) newRestore(seq *Sequence, opt RestoreOptions, from *Snapshot) *r
 	return &restore{
 		Mount: m, RestoreOptions: opt, result: Restored{Restored: []Item{}, Existing: []Item{}, Failed: []Item{}, Other: []Item{}}, gone: removal{}, ready: map[*directory]error{},
 		encrypted: map[objstore.VolumeID]bool{}, nested: map[string]bool{}, seq: seq, named: map[string]bool{}, refused: map[string]bool{},
+		claimed: map[placedName]bool{},
 	}
 }
 
@@ -178,6 +179,7 @@ func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, di
 		doubt = r.checkReusedName(top.path)
 	}
 	hasReturned := r.account != nil && r.account.path == top.path && r.account.removed() && !r.account.replaced
+	followsNewer := r.named[top.path] && r.account.attr.Ino != top.attr.Ino
 	r.named[top.path] = true
 	r.seq.NeedsSpace = r.held // otherwise each batch frees its entries
 	p, err := r.newPlan(ctx, t, files, dirs)
@@ -188,6 +190,9 @@ func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, di
 		return r.refuse(ctx, t, fmt.Errorf("the account has returned as of its last removal; the dbox of its removal at %s stays in the trash, because it has the same file names; "+
 			"restore it from a backup, or move the account aside and repeat the command",
 			time.Unix(0, top.deleted).Format(time.DateTime)))
+	}
+	if r.DryRun && followsNewer && !r.To.IsSet() && len(p.mail()) > 0 {
+		r.note(fmt.Sprintf(noteListedTwice, top.path))
 	}
 	home, err := p.planHome(ctx)
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 const (
 	noteInDeletedFolder = "skipped messages that stayed in another folder until it was deleted; they return with that folder, or by the paths of their files"
 	noteCopies          = "some messages of a deleted folder are also in another folder; they return because the folder still had them when its deletion began, or up to 10 seconds earlier"
+	noteListedTwice     = "the trash has several versions of %q; the restore returns a message once, but this list has it twice if it was moved or renamed between them"
 	noteMayBeUpload     = "%q returns although it equals %q, which may be an upload for another label; if that file came from an earlier restore, delete one of them"
 )
 

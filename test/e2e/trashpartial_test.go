@@ -120,3 +120,15 @@ func TestTrashAdviceForAPartlyRestoredAccount(t *testing.T) {
 	harness.Run(t, s.command("restore", home)...)
 	wantOwnedFiles(t, home, partialMessages+1)
 }
+
+func TestTrashCreatesNoHomeForAPartlyRestoredDbox(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u, _ := newMdboxUser(t, s)
+	ok(t, "giving the account to root", os.Chown(u.home, 0, 0))
+	ok(t, "marking it as partly restored", os.Chmod(u.home, os.ModeSticky|0o700))
+	ok(t, "removing the account", os.RemoveAll(u.home))
+	wantOutput(t, true, partialError, "trash", "restore", "--dovecot-conf", u.conf, "--to", "Restored", u.home)
+	if _, err := os.Lstat(u.home); !os.IsNotExist(err) {
+		t.Errorf("the restore has created the home: %v", err)
+	}
+}
