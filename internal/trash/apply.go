@@ -214,7 +214,7 @@ func (p *plan) runBatch(ctx context.Context, batch []*job) error {
 
 // retire chooses the entries that leave the trash because a file has returned.
 func (p *plan) retire(f *file) {
-	if p.To.IsSet() {
+	if !p.To.keepsFolders() {
 		p.gone.file(f)
 		return
 	}

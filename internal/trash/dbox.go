@@ -12,8 +12,9 @@ import (
 // Dovecot's dbox formats number their files from 1, and show only the messages in their index.
 
 var errDboxConflict = errors.New("newer dbox mail has taken the file names; " +
-	"move the new account or folder aside, repeat the restore, and then merge the new mail with 'doveadm import'; " +
-	"if that mail includes a restored backup, also run 'doveadm deduplicate'")
+	"move the new account or folder aside, repeat the restore, and then merge the two; " + seeDboxMerge)
+
+const seeDboxMerge = "see docs/guides/restore.md#merge-two-versions-of-a-dbox"
 
 var errDboxElsewhere = errors.New("from the trash, dbox mail can only return to its own place; leave out --to, or restore from a backup")
 

@@ -38,7 +38,9 @@ func (r *restore) ensure(ctx context.Context, d *directory) error {
 func (r *restore) create(ctx context.Context, d *directory) error {
 	if r.DryRun {
 		if _, _, err := lstat(d.path); isMissing(err) {
-			r.result.Directories++
+			if r.claim(d.path, ".") {
+				r.result.Directories++
+			}
 			return r.ensureParts(ctx, d)
 		}
 		return nil

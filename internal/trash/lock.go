@@ -56,6 +56,9 @@ func (r *restore) stillInTrash(ctx context.Context, t *tree, files []*file, dirs
 // applyToNewAccount creates a removed account, locks it, and applies the plan. It refuses an
 // account that has got mail since the plan, because that may be the same mail.
 func (p *plan) applyToNewAccount(ctx context.Context) error {
+	if p.To.IsSet() && len(p.mail()) == 0 { // an empty home would pass for a new account
+		return p.apply(ctx)
+	}
 	top := p.tree.top
 	top.missing = true
 	if err := p.ensure(ctx, top); err != nil && !exists(top.path, ".") {

@@ -69,6 +69,9 @@ func (f Folder) Name() string { return f.imap }
 // IsSet reports whether the value names a folder.
 func (f Folder) IsSet() bool { return f != Folder{} }
 
+// keepsFolders reports whether the messages of different folders stay apart.
+func (f Folder) keepsFolders() bool { return !f.IsSet() || f.tree }
+
 // levels returns the folder's directories with LAYOUT=fs. In a name with slashes, dots separate nothing.
 func (f Folder) levels() []string {
 	if strings.Contains(f.imap, "/") {
@@ -109,6 +112,7 @@ type folder struct {
 	parent  string
 	levels  []string
 	created bool
+	base    string // the folder that RestoreOptions.To itself names
 }
 
 const (
@@ -189,7 +193,7 @@ func (r *restore) folderFor(source *directory) (*folder, error) {
 	default:
 		to.parent, to.levels = to.top.path, []string{r.To.name}
 	}
-	if r.To.tree {
+	if to.base = filepath.Join(to.parent, filepath.Join(to.levels...)); r.To.tree {
 		if to.levels = append(to.levels, mailmerge.NameOf(to.top.path, source.path)...); to.levels[0][0] == '.' {
 			to.levels = []string{strings.Join(to.levels, ".")}
 		}

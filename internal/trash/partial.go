@@ -51,7 +51,7 @@ func (r *restore) reportPartialCopy(top *directory) {
 	removed := time.Unix(0, top.deleted)
 	r.fail(top.path, fmt.Errorf(
 		"the account was only partly restored when it was removed at %s, so the trash may lack mail; "+
-			"first restore from the trash, which has the newest mail, and then repeat 'pillarbox restore' from the backup; "+
+			"after the restore from the trash, which has the newest mail, run 'pillarbox restore' from the backup once more; "+
 			"to restore only later deletions, use --since %s",
 		removed.Format(time.DateTime), removed.Add(time.Nanosecond).UTC().Format(time.RFC3339Nano)))
 }

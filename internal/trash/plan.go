@@ -114,7 +114,7 @@ func (r *restore) newPlan(ctx context.Context, t *tree, files []*file, dirs []*d
 	return p, p.adopt()
 }
 
-// claim reserves a name for a job. It returns false if an earlier job has it.
+// claim reserves a name. It returns false if the name is reserved already.
 func (r *restore) claim(dir, name string) bool {
 	taken := r.claimed[placedName{dir, name}]
 	r.claimed[placedName{dir, name}] = true

@@ -55,7 +55,7 @@ type restore struct {
 	total   int64
 	ready   map[*directory]error  // directories that exist, or why not
 	folders map[string]*folder    // by path
-	claimed map[placedName]bool   // other files, and in a dry run also messages
+	claimed map[placedName]bool   // other files, and in a dry run also messages and directories
 	made    map[string]bool       // paths of the directories that were created
 	nested  map[string]bool       // by path; see nestsFolders
 	closed  map[string]*directory // by path; see planClosed
@@ -125,7 +125,7 @@ func (r *restore) fromTrash(ctx context.Context, t *tree) error {
 		if selected {
 			r.reportPartialCopy(t.top)
 		}
-		if !selected || !r.To.IsSet() || !slices.ContainsFunc(t.files, (*file).isMessage) { // it must not take the place of the whole account
+		if !selected || !r.To.IsSet() { // it must not take the place of the whole account
 			t.top.finished = true
 			return nil
 		}
@@ -187,11 +187,11 @@ func (r *restore) restoreEntries(ctx context.Context, t *tree, files []*file, di
 		return r.refuse(ctx, t, err)
 	}
 	if hasReturned && slices.ContainsFunc(p.jobs, func(j *job) bool { return errors.Is(j.err, errDboxConflict) }) {
-		return r.refuse(ctx, t, fmt.Errorf("the account has returned as of its last removal; the dbox of its removal at %s stays in the trash, because it has the same file names; "+
-			"restore it from a backup, or move the account aside and repeat the command",
+		return r.refuse(ctx, t, fmt.Errorf("the account returns as of its last removal; the dbox of its removal at %s stays in the trash, because it has the same file names; "+
+			"restore it from a backup, or move the account aside and repeat the command; "+seeDboxMerge,
 			time.Unix(0, top.deleted).Format(time.DateTime)))
 	}
-	if r.DryRun && followsNewer && !r.To.IsSet() && len(p.mail()) > 0 {
+	if r.DryRun && followsNewer && r.To.keepsFolders() && len(p.mail()) > 0 {
 		r.note(fmt.Sprintf(noteListedTwice, top.path))
 	}
 	home, err := p.planHome(ctx)

@@ -1,6 +1,7 @@
 package trash
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,10 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mountpoint"
 	"pillarbox/objstore"
 )
 
@@ -42,17 +45,20 @@ func (f *file) isSdboxMessage() bool { return !f.isMessage() && maildir.IsMessag
 // mayFollow reports whether a ctime can be later than the file's deletion.
 func (f *file) mayFollow(ctime int64) bool { return ctime >= f.Deleted-int64(clockSkew) }
 
+// asksFor reports whether the admin wants a file even if another folder has or had it.
+func (r *restore) asksFor(f *file) bool { return r.To.IsSet() || r.Path == f.path() }
+
 // skipsAsMoved reports whether an expunged message still has a link. The leader takes the unlink of a slow move for a deletion.
 func (r *restore) skipsAsMoved(f *file) bool {
-	askedFor := r.To.IsSet() || r.Path == f.path()
-	return !askedFor && f.Attr.Nlink > 0 && !f.wentWithDir && maildir.IsMessagePath(f.path())
+	return !r.asksFor(f) && f.Attr.Nlink > 0 && !f.wentWithDir && maildir.IsMessagePath(f.path())
 }
 
 // findReturned finds the messages that the account has again, in another folder or under another
 // name. A backup has returned them, and the user may have moved them since. The result has
-// unix.EEXIST for these, and an error for each message that it cannot identify.
+// unix.EEXIST for these, and an error for each message that it cannot identify. With
+// RestoreOptions.To, only the folders below that one count.
 func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error, error) {
-	if p.snapshot != nil || p.To.IsSet() || p.tree.volume == objstore.RootVolume {
+	if p.snapshot != nil || !p.To.keepsFolders() || p.tree.volume == objstore.RootVolume {
 		return nil, nil
 	}
 	renamed := newLookalikes(p.Mount)
@@ -74,7 +80,7 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 		var id messageID
 		if f.isMessage() {
 			id = p.maildirID(f)
-		} else if f.isSdboxMessage() {
+		} else if f.isSdboxMessage() && !p.To.IsSet() {
 			id.name, returned[f] = p.sdboxGUID(ctx, f)
 		}
 		if id.name == "" || returned[f] != nil {
@@ -88,7 +94,7 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 			p.note(noteMoved)
 		} else if seen[f.Ino] && !f.wentWithDir {
 			returned[f] = unix.EEXIST
-		} else if f.path() != p.Path && p.tree.belongsToDeletedFolder(f) {
+		} else if !p.asksFor(f) && p.tree.belongsToDeletedFolder(f) {
 			returned[f] = unix.EEXIST
 			p.note(noteInDeletedFolder)
 			continue
@@ -163,7 +169,7 @@ func (p *plan) liveCopies(ctx context.Context, files []*file, renamed *lookalike
 	for _, f := range files {
 		if f.isMessage() && f.path() != p.Path {
 			renamed.lookFor(f)
-		} else if f.isSdboxMessage() {
+		} else if f.isSdboxMessage() && !p.To.IsSet() {
 			oldestSdbox = f
 		}
 	}
@@ -178,14 +184,15 @@ func (p *plan) liveCopies(ctx context.Context, files []*file, renamed *lookalike
 	if len(names) == 0 && oldestSdbox == nil {
 		return nil, nil
 	}
-	live, seen := map[messageID][]*liveCopy{}, map[placedName]bool{}
-	err := eachMessage(ctx, p.tree.top.path, func(path string) (err error) {
+	live, seen, sourceOf := map[messageID][]*liveCopy{}, map[placedName]bool{}, p.sourceFolders(files)
+	err := eachMessage(ctx, p.target, func(path string) (err error) {
 		place, sdbox := placeOf(path), maildir.IsDboxFile(path)
 		wanted := len(names) > 0
 		if sdbox {
 			place.folder, wanted = filepath.Dir(path), oldestSdbox != nil
 		}
-		if !wanted || seen[place] {
+		folder, counts := sourceOf(place.folder)
+		if !wanted || !counts || seen[place] {
 			return nil
 		}
 		var st unix.Stat_t
@@ -193,7 +200,7 @@ func (p *plan) liveCopies(ctx context.Context, files []*file, renamed *lookalike
 			return &os.PathError{Op: "stat", Path: path, Err: err}
 		}
 		var id messageID
-		found := &liveCopy{folder: place.folder, ino: objstore.Ino(st.Ino), changed: st.Ctim.Nano()}
+		found := &liveCopy{folder: folder, ino: objstore.Ino(st.Ino), changed: st.Ctim.Nano()}
 		switch name := p.tree.links.identity(place.name); {
 		case !sdbox && names[name]:
 			id = messageID{name, uint64(st.Size)}
@@ -211,6 +218,31 @@ func (p *plan) liveCopies(ctx context.Context, files []*file, renamed *lookalike
 		return nil, err
 	}
 	return live, renamed.confirm(ctx)
+}
+
+// sourceFolders maps a live folder to the one whose messages it receives, or else to itself.
+// A folder outside the tree of RestoreOptions.To does not count.
+func (p *plan) sourceFolders(files []*file) func(live string) (source string, counts bool) {
+	if !p.To.IsSet() {
+		return func(live string) (string, bool) { return live, true }
+	}
+	sources, bases, seen := map[string]string{}, map[string]bool{}, map[*directory]bool{}
+	for _, f := range files {
+		if d := f.folder(); f.isMessage() && !seen[d] {
+			seen[d] = true
+			if to, err := p.folderFor(d); err == nil { // planMessage reports the error
+				sources[to.path], bases[to.base] = d.path, true
+			}
+		}
+	}
+	return func(live string) (string, bool) {
+		for base := range bases {
+			if mountpoint.Within(live, base) || filepath.Base(base)[0] == '.' && strings.HasPrefix(live, base+".") {
+				return cmp.Or(sources[live], live), true
+			}
+		}
+		return "", false
+	}
 }
 
 func (p *plan) maildirID(f *file) messageID {

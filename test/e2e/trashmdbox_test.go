@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 
 	"pillarbox/test/harness"
@@ -113,8 +114,8 @@ func TestTrashReturnsAnOlderMdboxAfterTheNewerIsMovedAside(t *testing.T) {
 	u.wantTen(t, "Work", "the second restore")
 }
 
-// The advice of the refusal must return the mail that is newer than the backup, and double none.
-func TestTrashReplacesAnMdboxFromABackup(t *testing.T) {
+// These are the manual's steps. They must keep the newer version's folders and flags, and double no mail.
+func TestMergeTwoVersionsOfAnMdbox(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
 	u, _ := newMdboxUser(t, s)
 	s.backUp(t)
@@ -123,12 +124,28 @@ func TestTrashReplacesAnMdboxFromABackup(t *testing.T) {
 	ok(t, "LOGOUT", c.Logout().Wait())
 	ok(t, "removing the account", os.RemoveAll(u.home))
 	s.restore(t, "restored the whole account", "--dovecot-conf", u.conf, u.home)
-	u.trashRestore(t, true, "'doveadm deduplicate'", u.home)
-	ok(t, "moving the account aside", os.Rename(u.home, u.home+".aside"))
+	u.doveadm(t, "flags", "add", "-u", u.name, "Paid", "mailbox", "Work", "all")
+	u.doveadm(t, "move", "-u", u.name, "INBOX", "mailbox", "Work", "all")
+	u.trashRestore(t, true, "restore.md#merge-two-versions-of-a-dbox", u.home)
+
+	ok(t, "moving the newer version aside", os.Rename(u.home, u.home+".new"))
 	u.trashRestore(t, false, "files restored", u.home)
-	u.doveadm(t, "import", "-u", u.name, "mdbox:"+u.home+".aside/mdbox", "", "all")
-	u.doveadm(t, "deduplicate", "-u", u.name, "all")
-	for _, folder := range []string{"Work", "Newer"} {
-		u.wantTen(t, folder, "the merge", "Tax")
+	ok(t, "moving the older version aside", os.Rename(u.home, u.home+".old"))
+	ok(t, "moving the newer version back", os.Rename(u.home+".new", u.home))
+	s.backUp(t)
+	s.restore(t, "restored 10 messages", "--dovecot-conf", u.conf, "--account", "layouts.test/"+filepath.Base(u.home)+".old", u.home)
+	u.wantTen(t, "INBOX", "the merge", "Tax", "Paid")
+	u.wantTen(t, "Newer", "the merge", "Tax")
+	if left := u.doveadm(t, "search", "-u", u.name, "mailbox", "Work"); left != "" {
+		t.Errorf("the moved messages have returned to their old folder:\n%s", left)
+	}
+}
+
+func TestRefusedRestoreIntoAFolderCreatesNoHome(t *testing.T) {
+	u, _ := newMdboxUser(t, newBackedUpSiteWithTrash(t))
+	ok(t, "removing the account", os.RemoveAll(u.home))
+	wantOutput(t, true, "only return to its own place", "trash", "restore", "--dovecot-conf", u.conf, "--to", "Restored", u.home)
+	if exists(u.home) {
+		t.Error("the restore has created the home")
 	}
 }

@@ -115,7 +115,7 @@ func TestTrashAdviceForAPartlyRestoredAccount(t *testing.T) {
 	s.backUp(t)
 	write(t, inboxFile(home, partialMessages), "Subject: newer\n\ntext\n", 0o644)
 	s.removeHalfRestored(t, home, func() {})
-	wantOutput(t, true, "first restore from the trash", "trash", "restore", "--dry-run", home)
+	wantOutput(t, true, "after the restore from the trash", "trash", "restore", "--dry-run", home)
 	wantOutput(t, true, partialError, "trash", "restore", home)
 	harness.Run(t, s.command("restore", home)...)
 	wantOwnedFiles(t, home, partialMessages+1)
@@ -128,7 +128,7 @@ func TestTrashCreatesNoHomeForAPartlyRestoredDbox(t *testing.T) {
 	ok(t, "marking it as partly restored", os.Chmod(u.home, os.ModeSticky|0o700))
 	ok(t, "removing the account", os.RemoveAll(u.home))
 	wantOutput(t, true, partialError, "trash", "restore", "--dovecot-conf", u.conf, "--to", "Restored", u.home)
-	if _, err := os.Lstat(u.home); !os.IsNotExist(err) {
-		t.Errorf("the restore has created the home: %v", err)
+	if exists(u.home) {
+		t.Error("the restore has created the home")
 	}
 }
