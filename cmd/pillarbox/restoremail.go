@@ -57,7 +57,7 @@ func mergeMail(c *cli.Context, opt restore.Options, path string, folder trash.Fo
 	if err != nil && (r.Merged == nil || len(r.Merged.Messages)+len(r.Merged.Accounts)+len(r.Merged.Failed) == 0) {
 		return err
 	}
-	text := findingsText(r.Findings, "") + sourceText(r) + mergedText(r.Merged, opt.Merge.DryRun, began)
+	text := findingsText(r.Findings, "") + sourceText(r) + mergedText(c, r.Merged, began)
 	if len(r.Merged.Messages)+len(r.Merged.Files)+len(r.Merged.Accounts)+len(r.Merged.Failed) == 0 && r.Pool == "" {
 		text += "To look for missing mail in the other backups, run: " + backupListCommand(c, m.Path, r.Merged.Dbox) + "\n"
 	}
@@ -66,21 +66,26 @@ func mergeMail(c *cli.Context, opt restore.Options, path string, folder trash.Fo
 
 // backupListCommand returns the 'backup ls' that reads the same backups as this restore.
 func backupListCommand(c *cli.Context, path string, dbox bool) string {
-	words := []string{"pillarbox backup ls"}
-	for _, name := range []string{"from", "versions-at", "key-file", "dovecot-conf"} {
-		if value := c.String(name); value != "" {
-			words = append(words, "--"+name, shellQuote(value))
-		}
-	}
+	command := "pillarbox backup ls" + repeatedOptions(c, "from", "versions-at", "key-file", "dovecot-conf")
 	if dbox {
-		words = append(words, "--dbox")
+		command += " --dbox"
 	}
-	return terminal.Escape(strings.Join(append(words, shellQuote(path)), " "))
+	return command + " " + terminal.Escape(shellQuote(path))
 }
 
-func mergedText(m *restore.Merged, dryRun bool, began time.Time) string {
+// repeatedOptions returns those of this command's options that are set, for a command that it suggests.
+func repeatedOptions(c *cli.Context, names ...string) (options string) {
+	for _, name := range names {
+		if value := c.String(name); value != "" {
+			options += " --" + name + " " + terminal.Escape(shellQuote(value))
+		}
+	}
+	return options
+}
+
+func mergedText(c *cli.Context, m *restore.Merged, began time.Time) string {
 	var text strings.Builder
-	verb := "restored"
+	verb, dryRun := "restored", c.Bool("dry-run")
 	if dryRun {
 		verb = "would restore"
 		writeMessages(&text, m.Messages)
@@ -95,7 +100,8 @@ func mergedText(m *restore.Merged, dryRun bool, began time.Time) string {
 		}
 		fmt.Fprintf(&text, "%s %s %s\n", verb, what, terminal.Quote(a.Path))
 		if !dryRun {
-			fmt.Fprintf(&text, "  To keep new mail from reusing UIDs, run: pillarbox skip-uids --since %s %s\n", formatTime(began), terminal.Escape(shellQuote(a.Path)))
+			fmt.Fprintf(&text, "  To keep new mail from reusing UIDs, run: pillarbox skip-uids --since %s%s %s\n",
+				formatTime(began), repeatedOptions(c, "dovecot-conf"), terminal.Escape(shellQuote(a.Path)))
 		}
 		if a.Messages > 0 && (dryRun || len(m.Failed) == 0) {
 			fmt.Fprintf(&text, "  It has %s.\n", plural.Count(a.Messages, "Maildir message", "Maildir messages"))

@@ -39,7 +39,8 @@ func trashCommand() *cli.Command {
 			{
 				Name: "restore", Usage: "restore the deleted files and folders at or below a path", ArgsUsage: "PATH",
 				Description: "Restored files keep their flags, keywords, owners and times, but expunged sdbox messages lose their flags and keywords. " +
-					"Existing files are never replaced, so the command can be repeated. A mail account that exists gets only mail and folders back; other files are listed.",
+					"Restored files leave the trash. Existing files are never replaced, so an interrupted restore can be repeated. " +
+					"With --to, only the messages in that folder count as existing. A mail account that exists gets only mail and folders back; other files are listed.",
 				Flags: flags(dryRun(),
 					&cli.StringFlag{Name: "to", Usage: "restore only messages, into this `FOLDER` of their account or the folder at an absolute path"},
 					keepFoldersFlag(),

@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -85,7 +86,9 @@ func (f Folder) check(m *Mount) error {
 		return nil
 	}
 	parent, _, err := lstat(filepath.Dir(f.path))
-	if err != nil {
+	if isMissing(err) {
+		return fmt.Errorf("--to needs an existing Maildir; create it, for example by a login: %w", err)
+	} else if err != nil {
 		return err
 	}
 	self, _, _ := lstat(f.path) // it may be an account itself
@@ -117,6 +120,7 @@ type folder struct {
 
 const (
 	noteMoved   = "skipped messages that are still in another folder; to restore one anyway, give the path of its file, or for Maildir use --to"
+	noteSkipped = "the skipped messages stay in the trash; a repeat with --to returns them again if their copies have left the target folder"
 	noteResized = "some skipped messages exist with another size, so they were compressed or damaged; to restore the earlier files, use --to with another folder"
 )
 

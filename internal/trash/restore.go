@@ -92,6 +92,9 @@ func (m *Mount) Restore(ctx context.Context, opt RestoreOptions) (Restored, erro
 		r.reportLeftClosed()
 		err = r.finishAll(ctx)
 	}
+	if opt.To.IsSet() && len(r.result.Existing) > 0 {
+		r.note(noteSkipped)
+	}
 	if len(r.result.Restored)+len(r.result.Failed) == 0 && m.hasMdbox() {
 		r.note(noteMdbox)
 	}

@@ -90,8 +90,9 @@ func (p *plan) findReturned(ctx context.Context, files []*file) (map[*file]error
 		if slices.ContainsFunc(copies, f.isInItsFolderAs) {
 			returned[f] = unix.EEXIST
 		} else if i := slices.IndexFunc(copies, func(c *liveCopy) bool { return p.standsFor(c, f) }); i >= 0 {
-			returned[f], copies[i].from = unix.EEXIST, f
-			p.note(noteMoved)
+			if returned[f], copies[i].from = unix.EEXIST, f; !p.To.IsSet() {
+				p.note(noteMoved)
+			}
 		} else if seen[f.Ino] && !f.wentWithDir {
 			returned[f] = unix.EEXIST
 		} else if !p.asksFor(f) && p.tree.belongsToDeletedFolder(f) {

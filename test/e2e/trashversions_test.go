@@ -37,6 +37,7 @@ func TestTrashDryRunOfAnAccountThatWasRemovedTwice(t *testing.T) {
 func TestTrashReturnsAMessageOnceThatMovedBetweenTwoRemovals(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
 	bob := s.writeInbox(t, "bob", 3) // his messages have the same names
+	wantOutput(t, true, "--to needs an existing Maildir", "trash", "restore", "--to", bob+"/Missing/.David", bob)
 	for user, c := range map[string]struct{ to, inbox, prefix string }{
 		"alice": {inbox: "alice/Maildir", prefix: "alice/Maildir/"},
 		"carol": {"Restored", "carol/Maildir/.Restored", "carol/Maildir/.Restored"},
@@ -63,6 +64,9 @@ func TestTrashReturnsAMessageOnceThatMovedBetweenTwoRemovals(t *testing.T) {
 		wantOutput(t, false, "this list has it twice", slices.Concat(args, []string{"--dry-run", home})...)
 		wantOutput(t, false, "files restored: 4 ", append(args, home)...)
 		wantOutput(t, false, "files restored: 0 ", append(args, home)...)
+		if c.to != "" {
+			wantOutput(t, false, "the skipped messages stay in the trash", append(args, home)...)
+		}
 		for folder, want := range map[string]int{c.inbox: 2, c.prefix + ".Work": 1, c.prefix + ".Copies": 1} {
 			if found, _ := filepath.Glob(filepath.Join(filepath.Dir(home), folder, "cur/*")); len(found) != want {
 				t.Errorf("%s has %q, want %d messages", folder, found, want)
