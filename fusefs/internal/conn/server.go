@@ -70,6 +70,9 @@ func newServer(fs fuse.RawFileSystem, init []byte, o Options) (_ *server, err er
 	if s.Server, err = fuse.NewServer(fs, "/dev/fd/"+strconv.Itoa(s.fd), &options); err != nil {
 		return nil, err
 	}
+	if err := prefaultBuffers(s.Server); err != nil {
+		return nil, err
+	}
 	reply := make([]byte, unix.Getpagesize())
 	n, err := s.peer.Read(reply)
 	if s.initReply = reply[:n]; err == nil && n <= wire.OutHeaderSize {
