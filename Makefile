@@ -164,7 +164,7 @@ QUICK_PACKAGES = $(filter-out $(foreach dir,$(TOOLS),pillarbox/$(dir) pillarbox/
 
 # Tests in bubbles of testing/synctest make the race detector itself crash now and then
 # (golang/go#78156), the client's about once in sixty runs: soak has them with it.
-BUBBLES = ./objstore/client ./objstore/pool/layer
+BUBBLES = ./objstore/client ./objstore/client/internal/chunkio ./objstore/pool/layer
 
 # Packages that start no goroutine, so the race detector can find nothing.
 SEQUENTIAL = ./mon/balance ./objstore/crush ./objstore/volume
