@@ -41,6 +41,7 @@ func TestGuides(t *testing.T) {
 	followInstall(h, install, single)
 	followBackup(h, backup, single)
 	followMailRestore(h, restore)
+	followMerge(h, restore)
 	followFstab(h, install)
 	followStoreRestore(h, restore)
 	followClusterBackup(h, backup)
@@ -103,6 +104,16 @@ func followMailRestore(h *host, g *guide) {
 
 	g.run("Restore with other tools")
 	expectMail(h, "/mail/example.org/alice.restored")
+}
+
+// followMerge uses a Maildir, because the host has no Dovecot. TestMergeTwoVersionsOfAnMdbox in test/e2e covers the format.
+func followMerge(h *host, g *guide) {
+	h.run(`cp -a /srv/restore/example.org/alice /mail/example.org/bob; rm -r /mail/example.org/bob
+		mkdir -p /mail/example.org/bob/Maildir; cd /mail/example.org/bob/Maildir; mkdir cur new tmp
+		printf 'Subject: Newer\n\nHello.\n' >cur/1700000003.M3P1.s1:2,S`)
+	g.run("Merge two versions of a dbox", "alice", "bob")
+	g.run("Merge two versions of a dbox", "alice", "bob")
+	h.expect("cat /mail/example.org/bob/Maildir/cur/* | grep ^Subject: | sort", "Subject: Large\nSubject: Newer\nSubject: Small")
 }
 
 // followFstab leaves the store stopped.
