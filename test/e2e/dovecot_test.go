@@ -82,6 +82,13 @@ service auth {
     mode = 0666
   }
 }
+# Disables the login penalty. If a freeze makes a penalty query time out, auth exits,
+# and the next delivery of each LMTP process gets a 451 that the store did not cause.
+service anvil {
+  unix_listener anvil-auth-penalty {
+    mode = 0
+  }
+}
 service stats {
   unix_listener stats-writer {
     mode = 0666
