@@ -39,6 +39,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return exitOK
 	}
 	if line := terminal.OneLine(err); line != "" {
+		line = strings.TrimPrefix(line, "pillarbox ") // many errors start with the full name of a command
 		fmt.Fprintf(stderr, "%spillarbox: %s\n", service.Priority(stderr, slog.LevelError), terminal.Escape(line))
 	}
 	return exitCode(err)

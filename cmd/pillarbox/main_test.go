@@ -64,6 +64,9 @@ func expect(t *testing.T, code int, args ...string) (stdout, stderr string) {
 	if code != exitOK && (strings.Count(stderr, "\n") != 1 || !strings.HasPrefix(stderr, "pillarbox: ") || len(stderr) < 20) {
 		t.Errorf("pillarbox %s: not one clear line: %q", strings.Join(args, " "), stderr)
 	}
+	if strings.HasPrefix(stderr, "pillarbox: pillarbox ") {
+		t.Errorf("pillarbox %s: the error repeats the program's name: %q", strings.Join(args, " "), stderr)
+	}
 	return stdout, stderr
 }
 
