@@ -109,7 +109,7 @@ func (r *driver) findAccount(ctx context.Context, s *source) (rootEntry, error) 
 	path := filepath.Clean("/" + r.opt.Account)
 	entries, err := r.entriesAround(ctx, s, path)
 	if errors.Is(err, errNoSuchPath) {
-		err = fmt.Errorf("%w; give the path below the mount point, such as example.org/alice: %w", err, objstore.NotFound)
+		err = fmt.Errorf("%w; use a backup or a time that has the account, and give its path below the mount point, such as example.org/alice: %w", err, objstore.NotFound)
 	}
 	if err != nil {
 		return rootEntry{}, err
