@@ -218,7 +218,7 @@ func (c siteConsole) check(hosts ...*grownServer) (string, error) {
 	if err := c.checkMail(hosts...); err != nil {
 		return "", err
 	}
-	return "No message is lost, doubled or renumbered.", nil
+	return "No message of the ledger is lost or renumbered. Only a failed move or a repeated delivery may have left a second copy.", nil
 }
 
 func (c siteConsole) startDaemons(name string, flags []string) error {

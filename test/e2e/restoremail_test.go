@@ -122,6 +122,7 @@ func (s backedUpSite) restoresFolder(t *testing.T, l mailLayout) {
 	s.restore(t, "restored 10 messages", conf, u.home)
 	u.wantTen(t, folder, "deleting the folder", "Tax", imap.FlagFlagged)
 
+	s.restore(t, "restored 0 messages; already present: 10", conf, "--to", "Restored", u.home)
 	expungeAll(t, c, folder, 10)
 	s.restore(t, "restored 10 messages", conf, "--to", "Restored", u.home)
 	s.restore(t, "restored 0 messages", conf, "--to", "Restored", u.home)
@@ -172,6 +173,7 @@ func TestRestoreDomain(t *testing.T) {
 	s.writeInbox(t, "bob", 0)
 	s.wantVersion(t, 3, 1, alice)
 	s.refuse(t, "did not exist at that time", alice+"/Maildir/Typo")
+	s.refuse(t, "use a backup or a time that has the account", "--account", "example.org/caroline", alice)
 	s.refuse(t, "may belong to another person", domain)
 	s.refuse(t, `renamed to "caroline"`, domain)
 	s.refuse(t, "--account example.org/old", domain+"/caroline")
