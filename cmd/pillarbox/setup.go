@@ -39,7 +39,7 @@ func setupCommand() *cli.Command {
 			&cli.StringFlag{Name: "key-file", Usage: "encrypt new accounts with the master keys in `FILE`, which every mount needs"},
 			&cli.StringFlag{Name: "bucket", Usage: "keep the mail in the object storage that the pool `FILE` describes, with encryption, a disk cache and log shipping; give it on every server and mail host"},
 			&cli.BoolFlag{Name: "restore", Usage: "on a new server, bring back the lost store in --bucket, and take the bucket from its old machines for good"},
-			&cli.StringFlag{Name: "backup", Usage: "back up now and every night to `LOCATION`, an existing directory or a pool file; give it on one server"},
+			&cli.StringFlag{Name: "backup", Usage: "back up to `LOCATION` now, and then hourly to an existing directory or nightly to a pool file; give it on one server"},
 			&cli.BoolFlag{Name: "adopt", Usage: "with --backup, continue the original's backups after a restore, or start over in an emptied location; with --bucket instead, start log shipping again in an emptied bucket"},
 			&cli.BoolFlag{Name: "allow-uid-reuse", Usage: "with --restore, finish even if some accounts may reuse the IMAP UIDs of lost mail"},
 			&cli.StringFlag{Name: "addr", Usage: "name or IP `ADDRESS` at which other machines reach this one (default: detected)"},
