@@ -3,6 +3,7 @@ package s3
 import (
 	"encoding/xml"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -44,6 +45,15 @@ func (q *request) source() (*objects.Handle, *objects.Version, error) {
 	return b, v, objects.ReadConditions(q.r.Header, v, v.KnownETag(), "X-Amz-Copy-Source-", true)
 }
 
+// checkCopySize applies the limit of an upload to a copy, as S3 does.
+func checkCopySize(size uint64) error {
+	if size <= objects.MaxPut {
+		return nil
+	}
+	return objects.FailWith("InvalidRequest", fmt.Sprintf(
+		"The specified copy source is larger than the maximum allowable size for a copy source: %d. Copy it in parts.", uint64(objects.MaxPut)))
+}
+
 type copyXML struct {
 	XMLName      xml.Name
 	Xmlns        string `xml:"xmlns,attr"`
@@ -59,6 +69,9 @@ func (q *request) copyObject() error {
 	}
 	src, v, err := q.source()
 	if err != nil {
+		return err
+	}
+	if err := checkCopySize(v.Attr.Size); err != nil {
 		return err
 	}
 	replace := strings.EqualFold(q.r.Header.Get("X-Amz-Metadata-Directive"), "REPLACE")

@@ -111,6 +111,9 @@ func (q *request) copyPart(u *objects.Upload, number int) error {
 		}
 		off, n = first, last-first+1
 	}
+	if err := checkCopySize(n); err != nil {
+		return err
+	}
 	a, f, err := q.b.Create(q.ctx, u.Dir)
 	if err != nil {
 		return objects.NoUpload(err)
