@@ -62,6 +62,11 @@ func (fs *FS) prepareSetAttr(ctx context.Context, c *objstore.SetAttr, dropSetID
 		c.Set |= objstore.SetMode
 		c.Mode = mode & permBits
 	}
+	if a.HasXattr && c.Set&objstore.SetSize != 0 {
+		if err := outdateObjectRecord(ctx, fs, c.Ino); err != nil {
+			return err
+		}
+	}
 	if a.HasXattr {
 		return fs.dropCapability(ctx, c.Ino)
 	}
@@ -169,6 +174,11 @@ func (h *Handle) Allocate(ctx context.Context, off, n uint64, mode AllocMode) er
 
 // punch puts holes over the committed extents in [lo, hi). Under commitMu.
 func (f *file) punch(ctx context.Context, lo, hi uint64) error {
+	if f.xattr.Load() == 1 {
+		if err := outdateObjectRecord(ctx, f.fs, f.ino); err != nil {
+			return err
+		}
+	}
 	f.mu.Lock()
 	csize := f.csize
 	f.mu.Unlock()

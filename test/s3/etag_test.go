@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestListingReadsNoFile(t *testing.T) {
@@ -47,6 +49,29 @@ func TestRewriteWithOldTimeChangesETag(t *testing.T) {
 		got := s.aws("s3api", "head-object", "--bucket", "etags", "--key", "file", "--query", "ETag", "--output", "text")
 		if want := fmt.Sprintf(`"%x"`, md5.Sum([]byte(text))); got != want {
 			t.Errorf("%q has the ETag %s, want %s", text, got, want)
+		}
+	}
+}
+
+func TestRewriteOfUploadChangesETag(t *testing.T) {
+	s := newSite(t)
+	s.aws("s3", "mb", "s3://etags")
+	for text, change := range map[string]func(*os.File) error{
+		"bbaa":    func(f *os.File) error { _, err := f.WriteString("bb"); return err },
+		"aaa\x00": func(f *os.File) error { return errors.Join(f.Truncate(3), f.Truncate(4)) },
+		"\x00aaa": func(f *os.File) error {
+			return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 1)
+		},
+	} {
+		s.aws("s3", "cp", s.write("upload", []byte("aaaa")), "s3://etags/file", "--metadata", "colour=red")
+		f, err := os.OpenFile(filepath.Join(s.node.Mount, "etags/file"), os.O_WRONLY, 0)
+		s.check(err)
+		before, err := f.Stat()
+		s.check(err)
+		s.check(errors.Join(change(f), f.Close(), os.Chtimes(f.Name(), time.Time{}, before.ModTime())))
+		got := s.aws("s3api", "head-object", "--bucket", "etags", "--key", "file", "--query", "[ETag,Metadata.colour]", "--output", "text")
+		if want := fmt.Sprintf("\"%x\"\tred", md5.Sum([]byte(text))); got != want {
+			t.Errorf("%q has the ETag and metadata %s, want %s", text, got, want)
 		}
 	}
 }
