@@ -29,6 +29,7 @@ type FS struct {
 	slots  uploadSlots
 	bufs   buffers
 	levels nameLevels
+	depth  depthLimit
 	buffer *aheadBuffer
 	bodies atomic.Int64       // bytes of files' bodies
 	fills  singleflight.Group // chunks being read whole, to be kept
@@ -63,7 +64,7 @@ func New(store objstore.Store, o Options) (*FS, error) {
 	}
 	fs.shared.locks, _ = store.(Locker)
 	fs.shared.leases, _ = store.(Leaser)
-	fs.levels.fs = fs
+	fs.levels.fs, fs.depth.fs = fs, fs
 	fs.table.init()
 	fs.budget.init()
 	fs.purger.start(fs)

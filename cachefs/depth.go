@@ -14,10 +14,13 @@ const MaxDepth = 1000
 
 var errTooDeep = fmt.Errorf("directories nest at most %d deep: %w", MaxDepth, objstore.NameTooLong)
 
+// depthLimit refuses the changes that would pass MaxDepth.
+type depthLimit struct{ fs *FS }
+
 // depthOf counts the levels from the top of a directory's volume. It stops above MaxDepth.
-func (fs *FS) depthOf(ctx context.Context, dir objstore.Ino) (depth int, _ error) {
+func (l depthLimit) depthOf(ctx context.Context, dir objstore.Ino) (depth int, _ error) {
 	for ; !dir.IsVolumeRoot() && depth <= MaxDepth; depth++ {
-		a, err := fs.store.GetAttr(ctx, dir)
+		a, err := l.fs.store.GetAttr(ctx, dir)
 		if err != nil {
 			return 0, err
 		}
@@ -26,58 +29,58 @@ func (fs *FS) depthOf(ctx context.Context, dir objstore.Ino) (depth int, _ error
 	return depth, nil
 }
 
-// checkNewDepth leaves other errors to the change itself, as does checkMovedDepth.
-func (fs *FS) checkNewDepth(ctx context.Context, c objstore.Create) error {
+// checkNew leaves other errors to the change itself, as does checkMoved.
+func (l depthLimit) checkNew(ctx context.Context, c objstore.Create) error {
 	if c.Mode&objstore.ModeType != objstore.ModeDir {
 		return nil
 	}
-	depth, err := fs.depthOf(ctx, c.Parent)
+	depth, err := l.depthOf(ctx, c.Parent)
 	if err == nil && depth >= MaxDepth {
 		return errTooDeep
 	}
 	return outage(err)
 }
 
-func (fs *FS) checkRenameDepth(ctx context.Context, c objstore.Rename) error {
-	err := fs.checkMovedDepth(ctx, c.OldParent, c.OldName, c.NewParent)
+func (l depthLimit) checkRename(ctx context.Context, c objstore.Rename) error {
+	err := l.checkMoved(ctx, c.OldParent, c.OldName, c.NewParent)
 	if err == nil && c.Exchange {
-		err = fs.checkMovedDepth(ctx, c.NewParent, c.NewName, c.OldParent)
+		err = l.checkMoved(ctx, c.NewParent, c.NewName, c.OldParent)
 	}
 	return err
 }
 
-// checkMovedDepth refuses to move a directory so far down that its tree would pass the limit.
-func (fs *FS) checkMovedDepth(ctx context.Context, from objstore.Ino, name string, to objstore.Ino) error {
+// checkMoved refuses to move a directory so far down that its tree would pass the limit.
+func (l depthLimit) checkMoved(ctx context.Context, from objstore.Ino, name string, to objstore.Ino) error {
 	if from == to || to.IsVolumeRoot() {
 		return nil
 	}
-	moved, err := fs.store.Lookup(ctx, from, name)
+	moved, err := l.fs.store.Lookup(ctx, from, name)
 	if err != nil || !moved.IsDir() {
 		return outage(err)
 	}
-	was, err := fs.depthOf(ctx, from)
+	was, err := l.depthOf(ctx, from)
 	if err != nil {
 		return outage(err)
 	}
-	depth, err := fs.depthOf(ctx, to)
+	depth, err := l.depthOf(ctx, to)
 	if err != nil || depth <= was {
 		return outage(err)
 	}
-	return fs.checkHeight(ctx, moved, MaxDepth-depth)
+	return l.checkHeight(ctx, moved, MaxDepth-depth)
 }
 
 // checkHeight fails if a tree has more levels than room. It lists only directories with subdirectories.
-func (fs *FS) checkHeight(ctx context.Context, dir objstore.Attr, room int) error {
+func (l depthLimit) checkHeight(ctx context.Context, dir objstore.Attr, room int) error {
 	if room <= 0 {
 		return errTooDeep
 	} else if dir.Nlink <= 2 || dir.Ino.IsVolumeRoot() {
 		return nil
 	}
-	for e, err := range objstore.Entries(ctx, fs, dir.Ino) {
+	for e, err := range objstore.Entries(ctx, l.fs, dir.Ino) {
 		if err == nil && e.Type == objstore.ModeDir && !e.Ino.IsVolumeRoot() {
 			var sub objstore.Attr
-			if sub, err = fs.store.GetAttr(ctx, e.Ino); err == nil {
-				err = fs.checkHeight(ctx, sub, room-1)
+			if sub, err = l.fs.store.GetAttr(ctx, e.Ino); err == nil {
+				err = l.checkHeight(ctx, sub, room-1)
 			}
 		}
 		if errors.Is(err, errTooDeep) || outage(err) != nil {
