@@ -33,7 +33,7 @@ func (p *chunkPuts) storeRecovered(ctx context.Context, o *OSD, id objstore.Chun
 	if err := p.store(ctx, o, id, c, tag); err != nil {
 		return err
 	}
-	if isNew && p.recovered.Add(int64(len(c.Data))) < recoverySyncBytes {
+	if isNew && p.recovered.Add(int64(c.Len())) < recoverySyncBytes {
 		return nil
 	}
 	p.recovered.Store(0)
@@ -51,7 +51,7 @@ func (p *chunkPuts) store(ctx context.Context, o *OSD, id objstore.ChunkID, c bl
 	case errors.Is(err, objstore.NotFound), errors.Is(err, objstore.Corrupt):
 	case err != nil:
 		return fmt.Errorf("compare chunk %v with the stored copy: %w", id, err)
-	case tag == 0 && !bytes.Equal(stored, c.Data), tag != 0 && shardsConflict(stored, c.Data):
+	case tag == 0 && !bytes.Equal(stored, c.Contents()), tag != 0 && shardsConflict(stored, c.Contents()):
 		o.log.Error("refused to overwrite a chunk with other contents", "chunk", id.String())
 		return fmt.Errorf("chunk %v: %w", id, objstore.ErrChunkConflict)
 	}

@@ -16,19 +16,19 @@ import (
 // PutChunk stores a pooled chunk, durable on return; see objstore.Store.
 // It fails with ErrChunkConflict if the OSD has the ID with other contents.
 func (o *OSD) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) error {
-	return o.putChunk(ctx, id, blocklist.Chunk{Data: data})
+	return o.putChunk(ctx, id, blocklist.Plain(data))
 }
 
 func (o *OSD) putChunk(ctx context.Context, id objstore.ChunkID, c blocklist.Chunk) (err error) {
 	request := o.meter.Begin(ctx)
-	defer func() { request.End(activity.Op{Volume: id.Ino.Volume(), Written: len(c.Data)}, err) }()
+	defer func() { request.End(activity.Op{Volume: id.Ino.Volume(), Written: c.Len()}, err) }()
 	if id.Resident() {
 		return fmt.Errorf("put chunk %v, a resident one: %w", id, objstore.Invalid)
 	}
 	if err := o.makeRoom(); err != nil {
 		return err
 	}
-	tag, err := o.tagFor(id, c.Data)
+	tag, err := o.tagFor(id, c)
 	if err != nil {
 		return err
 	}

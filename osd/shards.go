@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"pillarbox/internal/core/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ec"
 )
@@ -17,7 +18,7 @@ import (
 // tagFor checks what is to be stored and returns the tag of its place. Unavailable
 // when the map does not have the pool, or not yet, and when another shard of the
 // chunk is here, which only the one that belongs here may replace.
-func (o *OSD) tagFor(id objstore.ChunkID, data []byte) (uint8, error) {
+func (o *OSD) tagFor(id objstore.ChunkID, c blocklist.Chunk) (uint8, error) {
 	pool := o.Map().PoolOf(id)
 	switch {
 	case pool == nil && o.topology.distributed():
@@ -25,7 +26,7 @@ func (o *OSD) tagFor(id objstore.ChunkID, data []byte) (uint8, error) {
 	case pool == nil || pool.Coding == nil:
 		return 0, nil
 	}
-	h, err := ec.Verify(data)
+	h, err := ec.Verify(c.Contents())
 	if err != nil {
 		return 0, fmt.Errorf("chunk %v: %w", id, err)
 	}

@@ -336,9 +336,9 @@ func took(t *testing.T, least, most time.Duration, fn func()) {
 }
 
 func (o *fakeOSD) PutBlocks(ctx context.Context, id objstore.ChunkID, list []byte) error {
-	c, err := blocklist.Decode(nil, list)
+	c, err := blocklist.Decode(list)
 	if err != nil {
 		return err
 	}
-	return o.PutChunk(ctx, id, c.Data)
+	return o.PutChunk(ctx, id, c.Contents())
 }

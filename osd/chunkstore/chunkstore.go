@@ -303,18 +303,18 @@ func noSpace(err error) error {
 // Append writes a chunk at the end of a stream. It survives the death of the
 // process on return, a power cut only after Sync of the stream.
 func (s *Store) Append(kind Stream, id objstore.ChunkID, data []byte) (Loc, error) {
-	return s.AppendChunk(kind, id, blocklist.Chunk{Data: data})
+	return s.AppendChunk(kind, id, blocklist.Plain(data))
 }
 
 // AppendChunk is Append for a chunk that may already be compressed.
 func (s *Store) AppendChunk(kind Stream, id objstore.ChunkID, c blocklist.Chunk) (Loc, error) {
-	data := c.Data
-	if len(data) == 0 || len(data) > MaxChunk {
-		return Loc{}, fmt.Errorf("chunk %v of %d bytes: %w", id, len(data), objstore.Invalid)
+	if c.Len() == 0 || c.Len() > MaxChunk {
+		return Loc{}, fmt.Errorf("chunk %v of %d bytes: %w", id, c.Len(), objstore.Invalid)
 	}
 	if mode := s.Mode(); mode.formFor(kind) != 0 {
 		return s.appendAs(mode, kind, id, c)
 	}
+	data := c.Contents()
 	loc := Loc{Len: uint32(len(data))}
 	seg, at, err := s.write(kind, id, loc, func(seg *segment, at int64) error { return s.writeRecord(seg, at, id, data) })
 	if err != nil {

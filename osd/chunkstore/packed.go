@@ -72,9 +72,9 @@ func packedHeaderSize(length int) int { return packedFixed + entrySize*blocks(le
 
 // appendPacked encodes a record. b must be empty.
 func appendPacked(b []byte, id objstore.ChunkID, form Form, codec compress.Codec, c blocklist.Chunk) []byte {
-	le, end := binary.LittleEndian, packedHeaderSize(len(c.Data))
+	le, end := binary.LittleEndian, packedHeaderSize(c.Len())
 	b = le.AppendUint32(append(b, packedMagic...), 0)
-	b = le.AppendUint32(b, uint32(len(c.Data))|uint32(form)<<24)
+	b = le.AppendUint32(b, uint32(c.Len())|uint32(form)<<24)
 	b = le.AppendUint32(b, id.Index)
 	b = le.AppendUint64(b, uint64(id.Ino))
 	b = le.AppendUint64(b, id.Version)
@@ -208,7 +208,7 @@ func (s *Store) readPacked(seg *segment, loc Loc, id objstore.ChunkID, off int, 
 // appendAs is Append for a packed record.
 func (s *Store) appendAs(mode Mode, kind Stream, id objstore.ChunkID, c blocklist.Chunk) (Loc, error) {
 	var record []byte
-	form, large := mode.formFor(kind), len(c.Data) > blockSize
+	form, large := mode.formFor(kind), c.Len() > blockSize
 	if large {
 		b, err := s.large.get()
 		if err != nil {
@@ -223,7 +223,7 @@ func (s *Store) appendAs(mode Mode, kind Stream, id objstore.ChunkID, c blocklis
 	}
 	encoded := appendPacked(record[:0], id, form, mode.codecFor(id), c)
 	// Direct I/O needs the aligned buffer, which the encoder may have outgrown.
-	direct := len(c.Data) >= directSize && len(encoded) >= directSize/2 && form&InZone == 0 && &encoded[0] == &record[0]
+	direct := c.Len() >= directSize && len(encoded) >= directSize/2 && form&InZone == 0 && &encoded[0] == &record[0]
 	if direct {
 		n := len(encoded)
 		encoded = record[:roundUp(int64(n))]

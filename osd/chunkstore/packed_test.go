@@ -118,7 +118,7 @@ func TestCopyZone(t *testing.T) {
 	s := open(t, t.TempDir())
 	s.SetMode(Dense)
 	// A message can hold a valid header, here of a record that would cover its neighbours.
-	forged := appendPacked(nil, chunk(1), InZone, compress.None, blocklist.Chunk{Data: body(9, 60_000)})[:100]
+	forged := appendPacked(nil, chunk(1), InZone, compress.None, blocklist.Plain(body(9, 60_000)))[:100]
 	bodies, live := map[objstore.ChunkID][]byte{}, map[objstore.ChunkID]Loc{}
 	var first Zone
 	for i := range 100 {
@@ -176,7 +176,7 @@ func TestTrimZonesKeepsOnlyUsedPages(t *testing.T) {
 }
 
 func FuzzDecodePacked(f *testing.F) {
-	f.Add(appendPacked(nil, chunk(1), InZone|Tried, compress.Zstd, blocklist.Chunk{Data: mixed(1, 300)}))
+	f.Add(appendPacked(nil, chunk(1), InZone|Tried, compress.Zstd, blocklist.Plain(mixed(1, 300))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, ok := decodePacked(b, 0)
 		if ok && (h.length > MaxChunk || h.size > packedHeaderSize(h.length)+h.length) {

@@ -16,7 +16,7 @@ import (
 func TestMessageIsNoRecord(t *testing.T) {
 	const length = 3 * align
 	text := []byte("forged")
-	packed := func(f Form) []byte { return appendPacked(nil, chunk(2), f, compress.None, blocklist.Chunk{Data: text}) }
+	packed := func(f Form) []byte { return appendPacked(nil, chunk(2), f, compress.None, blocklist.Plain(text)) }
 	for _, c := range []struct {
 		mode   Mode
 		header int

@@ -110,7 +110,7 @@ func (t *chunkTable) drop(ids []objstore.ChunkID) error {
 // StoreChunk stores a pooled chunk, which is durable after SyncChunks. The tag becomes part
 // of its location.
 func (eng *Engine) StoreChunk(id objstore.ChunkID, data []byte, tag uint8) error {
-	return eng.StoreBlocks(id, blocklist.Chunk{Data: data}, tag)
+	return eng.StoreBlocks(id, blocklist.Plain(data), tag)
 }
 
 // StoreBlocks is StoreChunk for a chunk that may already be compressed.
@@ -119,7 +119,7 @@ func (eng *Engine) StoreBlocks(id objstore.ChunkID, c blocklist.Chunk, tag uint8
 	t.moving.RLock()
 	defer t.moving.RUnlock()
 	loc, err := eng.chunks.AppendChunk(chunkstore.Pooled, id, c)
-	eng.full.noteStored(len(c.Data))
+	eng.full.noteStored(c.Len())
 	if err != nil {
 		return err
 	}

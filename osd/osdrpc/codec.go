@@ -23,7 +23,7 @@ import (
 //	                    the caller may change his; and read into such a buffer
 //	ReadChunkResponse   is sent from a buffer of chunkBufs, which goes back when
 //	                    it is sent, and read into what Data has capacity for
-//	FetchChunkResponse  is sent from where it is
+//	FetchChunkResponse  is sent from where it is, and so is a lastingChunk
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{encoding.GetCodecV2(proto.Name)} }
@@ -34,15 +34,16 @@ const dataField = 15
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	var head []byte
 	var data mem.Buffer
+	var err error
 	switch m := v.(type) {
+	case lastingChunk:
+		head, err = pb.Marshal(&osdv1.PutChunkRequest{Id: m.Id})
+		data = mem.SliceBuffer(m.Data)
 	case *osdv1.PutChunkRequest:
 		if len(m.Data) > objstore.StoredMax {
 			return c.CodecV2.Marshal(v)
 		}
-		var err error
-		if head, err = pb.Marshal(&osdv1.PutChunkRequest{Id: m.Id}); err != nil {
-			return nil, fmt.Errorf("encode chunk: %w", err)
-		}
+		head, err = pb.Marshal(&osdv1.PutChunkRequest{Id: m.Id})
 		b := chunkBufs.Get(len(m.Data))
 		copy(*b, m.Data)
 		data = mem.NewBuffer(b, &chunkBufs)
@@ -52,6 +53,9 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		data = mem.SliceBuffer(m.Data)
 	default:
 		return c.CodecV2.Marshal(v)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("encode chunk: %w", err)
 	}
 	head = protowire.AppendTag(head, dataField, protowire.BytesType)
 	head = protowire.AppendVarint(head, uint64(data.Len()))

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/keepalive"
 
 	"pillarbox/internal/core/dialhook"
@@ -46,7 +47,8 @@ const (
 func newLink(addr string, cfg *tls.Config, idle time.Duration, dialed func(error)) (*link, error) {
 	l := &link{dialed: dialed, tls: cfg}
 	cc, err := grpc.NewClient("passthrough:///"+addr,
-		grpc.WithTransportCredentials(credentials.NewTLS(cfg)),
+		grpc.WithTransportCredentials(batchedTLS{credentials.NewTLS(cfg)}),
+		experimental.WithBufferPool(framePool{}),
 		grpc.WithContextDialer(l.dial),
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),

@@ -7,10 +7,13 @@ import (
 	"pillarbox/osd/osdrpc/osdv1"
 )
 
-// PutBlocks stores a compressed chunk.
+// lastingChunk is a request whose data never changes, so that gRPC may still read it after the call.
+type lastingChunk struct{ *osdv1.PutChunkRequest }
+
+// PutBlocks stores a compressed chunk. The list must not change, even after the call.
 func (c *Conn) PutBlocks(ctx context.Context, id objstore.ChunkID, list []byte) error {
-	_, err := osdv1.NewOSDClient(c.linkFor(len(list))).PutBlocks(ctx, &osdv1.PutChunkRequest{Id: chunkToWire(id), Data: list})
-	return c.fail(ctx, err)
+	req := lastingChunk{&osdv1.PutChunkRequest{Id: chunkToWire(id), Data: list}}
+	return c.fail(ctx, c.linkFor(len(list)).Invoke(ctx, osdv1.OSD_PutBlocks_FullMethodName, req, new(osdv1.Done)))
 }
 
 func (o *osdService) PutBlocks(ctx context.Context, m *osdv1.PutChunkRequest) (*osdv1.Done, error) {

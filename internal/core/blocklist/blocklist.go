@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"sync"
 
 	"pillarbox/objstore"
 	"pillarbox/objstore/compress"
@@ -46,12 +47,31 @@ func appendBlocks(b []byte, codec compress.Codec, data []byte) []byte {
 	return b
 }
 
-// Chunk is a chunk's contents. One from Decode also refers to its verified list.
+// Chunk is a chunk's contents, or their verified list.
 type Chunk struct {
-	Data []byte
+	length int
+	data   []byte
 
-	blocks []byte         // the list without the length
+	blocks []byte         // the list without the length; nil if there is data
 	needs  compress.Codec // the lowest codec that has all its frames
+}
+
+// Plain returns a chunk that is not compressed.
+func Plain(data []byte) Chunk { return Chunk{length: len(data), data: data} }
+
+// Len returns the length of the contents.
+func (c Chunk) Len() int { return c.length }
+
+// Contents expands the list, if the chunk has one.
+func (c Chunk) Contents() []byte {
+	if c.blocks == nil {
+		return c.data
+	}
+	data := make([]byte, c.length)
+	if _, err := c.expandInto(func(at int) []byte { return data[at:] }); err != nil {
+		panic(fmt.Sprint("a verified block list has changed: ", err))
+	}
+	return data
 }
 
 // AppendBlocks appends the table and the blocks. It compresses the chunk only if there is
@@ -60,40 +80,52 @@ func (c Chunk) AppendBlocks(b []byte, codec compress.Codec) []byte {
 	if c.blocks != nil && c.needs <= codec {
 		return append(b, c.blocks...)
 	}
-	return appendBlocks(b, codec, c.Data)
+	return appendBlocks(b, codec, c.Contents())
 }
 
-// Decode expands a list, into buf if that is large enough, and verifies every checksum.
-// It fails with objstore.Corrupt.
-func Decode(buf, list []byte) (Chunk, error) {
-	le := binary.LittleEndian
+var blockBuffers = sync.Pool{New: func() any { return new([compress.BlockSize]byte) }}
+
+// Decode expands each block of a list and verifies its checksum. It keeps no block, so
+// one buffer in the CPU's cache serves all. It fails with objstore.Corrupt.
+func Decode(list []byte) (Chunk, error) {
 	if len(list) < lengthSize {
 		return Chunk{}, fmt.Errorf("block list of %d bytes: %w", len(list), objstore.Corrupt)
 	}
-	length, c := int(le.Uint32(list)), Chunk{blocks: list[lengthSize:]}
-	if length <= 0 || length > objstore.ChunkSize || len(c.blocks) < tableSize(length) {
-		return Chunk{}, fmt.Errorf("block list of %d bytes for a chunk of %d: %w", len(list), length, objstore.Corrupt)
+	c := Chunk{length: int(binary.LittleEndian.Uint32(list)), blocks: list[lengthSize:]}
+	if c.length <= 0 || c.length > objstore.ChunkSize || len(c.blocks) < tableSize(c.length) {
+		return Chunk{}, fmt.Errorf("block list of %d bytes for a chunk of %d: %w", len(list), c.length, objstore.Corrupt)
 	}
-	c.Data = slices.Grow(buf[:0], length)[:length]
-	table, rest := c.blocks[:tableSize(length)], c.blocks[tableSize(length):]
-	for block := range slices.Chunk(c.Data, compress.BlockSize) {
-		n := int(le.Uint32(table[4:]))
-		if n <= 0 || n > min(len(block), len(rest)) {
-			return Chunk{}, fmt.Errorf("a block of %d bytes is listed with %d: %w", len(block), n, objstore.Corrupt)
-		}
-		needs, err := expand(block, rest[:n])
-		if err != nil {
-			return Chunk{}, err
-		}
-		if checksum(block) != le.Uint32(table) {
-			return Chunk{}, fmt.Errorf("a listed block has a wrong checksum: %w", objstore.Corrupt)
-		}
-		c.needs, table, rest = max(c.needs, needs), table[entrySize:], rest[n:]
-	}
-	if len(rest) > 0 {
-		return Chunk{}, fmt.Errorf("%d bytes follow a block list: %w", len(rest), objstore.Corrupt)
+	buf, _ := blockBuffers.Get().(*[compress.BlockSize]byte)
+	defer blockBuffers.Put(buf)
+	var err error
+	if c.needs, err = c.expandInto(func(int) []byte { return buf[:] }); err != nil {
+		return Chunk{}, err
 	}
 	return c, nil
+}
+
+// expandInto expands and verifies the blocks. The function place returns the memory for the block at an offset.
+func (c Chunk) expandInto(place func(at int) []byte) (needs compress.Codec, _ error) {
+	le := binary.LittleEndian
+	table, rest := c.blocks[:tableSize(c.length)], c.blocks[tableSize(c.length):]
+	for at := 0; at < c.length; at += compress.BlockSize {
+		block, n := place(at)[:min(compress.BlockSize, c.length-at)], int(le.Uint32(table[4:]))
+		if n <= 0 || n > min(len(block), len(rest)) {
+			return 0, fmt.Errorf("a block of %d bytes is listed with %d: %w", len(block), n, objstore.Corrupt)
+		}
+		codec, err := expand(block, rest[:n])
+		if err != nil {
+			return 0, err
+		}
+		if checksum(block) != le.Uint32(table) {
+			return 0, fmt.Errorf("a listed block has a wrong checksum: %w", objstore.Corrupt)
+		}
+		needs, table, rest = max(needs, codec), table[entrySize:], rest[n:]
+	}
+	if len(rest) > 0 {
+		return 0, fmt.Errorf("%d bytes follow a block list: %w", len(rest), objstore.Corrupt)
+	}
+	return needs, nil
 }
 
 func expand(block, stored []byte) (compress.Codec, error) {

@@ -22,8 +22,8 @@ func sample() []byte {
 func TestBlocksAreReusedIfTheCodecHasThem(t *testing.T) {
 	data := sample()
 	for sent := range compress.Base64 + 1 {
-		c, err := Decode(nil, Encode(sent, data))
-		if err != nil || !bytes.Equal(c.Data, data) {
+		c, err := Decode(Encode(sent, data))
+		if err != nil || !bytes.Equal(c.Contents(), data) {
 			t.Fatalf("codec %d: the chunk differs: %v", sent, err)
 		}
 		for allowed := range compress.Base64 + 1 {
@@ -43,7 +43,7 @@ func TestDamageIsRefused(t *testing.T) {
 		damaged = append(damaged, flipped, list[:at])
 	}
 	for i, b := range damaged {
-		if _, err := Decode(nil, b); !errors.Is(err, objstore.Corrupt) {
+		if _, err := Decode(b); !errors.Is(err, objstore.Corrupt) {
 			t.Errorf("case %d: %v", i, err)
 		}
 	}
@@ -54,7 +54,7 @@ func FuzzDecode(f *testing.F) {
 		f.Add(Encode(codec, sample()[:700]))
 	}
 	f.Fuzz(func(t *testing.T, list []byte) {
-		if _, err := Decode(nil, list); err != nil && !errors.Is(err, objstore.Corrupt) {
+		if _, err := Decode(list); err != nil && !errors.Is(err, objstore.Corrupt) {
 			t.Error(err)
 		}
 	})

@@ -40,7 +40,11 @@ func (r Run) Restore(dst, decoded []byte) {
 	base64.StdEncoding.Encode(dst[from:], decoded)
 	// Each line moves forward to make space for its break. The last is already in place.
 	for to, n := 0, r.First; to < from; n = r.Width {
-		copy(dst[to:to+n], dst[from:from+n])
+		if n <= shortLine && to+shortLine <= from && from+shortLine <= len(dst) {
+			copyShortLine((*[shortLine]byte)(dst[to:]), (*[shortLine]byte)(dst[from:]))
+		} else {
+			copy(dst[to:to+n], dst[from:from+n])
+		}
 		to, from = to+n, from+n
 		if r.CRLF {
 			dst[to] = '\r'
