@@ -123,6 +123,9 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 	if rep.Twins > 0 {
 		line("in the destination under other names, and not copied: %s", plural.Count(rep.Twins, "message", "messages"))
 	}
+	if rep.Moved > 0 {
+		line("in the destination under other names, to get the folder and flags that the source has: %s", plural.Count(rep.Moved, "message", "messages"))
+	}
 	if rep.SplitBytes > 0 {
 		line("hard links across accounts need %s more as copies, so %s in all", humanize.IBytes(uint64(rep.SplitBytes)), humanize.IBytes(uint64(rep.Bytes+rep.SplitBytes)))
 	}
@@ -142,7 +145,7 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 		line("note: %s", terminal.Escape(rep.Unconfirmed))
 	}
 	if rep.Gone > 0 {
-		line("%s copied by an earlier run and %s been deleted or moved to Trash since; remove %s to have %s copied again", plural.Count(rep.Gone, "was", "were"), plural.Word(rep.Gone, "has", "have"), terminal.Quote(rep.Journal), plural.Word(rep.Gone, "it", "them"))
+		line("%s copied by an earlier run and %s been deleted since; remove %s to have %s copied again", plural.Count(rep.Gone, "was", "were"), plural.Word(rep.Gone, "has", "have"), terminal.Quote(rep.Journal), plural.Word(rep.Gone, "it", "them"))
 	}
 	if rep.Extra > 0 {
 		line("imported earlier but no longer in the source: %d; remove them with --delete", rep.Extra)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // putFiles writes pairs of a path and contents, which only root can read.
@@ -72,4 +73,62 @@ Trash`
 
 	ok(t, "closing the home", os.Chmod(home+"/Maildir/.Clients", 0))
 	run(true, "Dovecot does not show all", putFiles(t, s.base+"/more", "Clients/a.eml", exportedMessage("", "five")), home+"/Maildir")
+}
+
+// TestImportRepeatDoublesNothing repeats imports after the user has filed the mail through IMAP.
+func TestImportRepeatDoublesNothing(t *testing.T) {
+	const user = "user@import.test"
+	s := newSite(t)
+	top, d := s.account(t, "import.test", "user", vmailID)+"/Maildir", startDovecot(t, s)
+	run := func(want, journal, src, dst string, more ...string) {
+		t.Helper()
+		wantOutput(t, false, want, append([]string{"import", "--dovecot-conf", d.conf, "--state", s.base + "/" + journal, src, dst}, more...)...)
+	}
+	inbox := exportedMessage("", "both") + exportedMessage("", "binned")
+	export := putFiles(t, s.base+"/export", "Inbox", inbox,
+		"Clients", exportedMessage("", "both"), "Notes/a.eml", "From: bob@example.org\nSubject: undated\n\ntext\n")
+	folder := putFiles(t, s.base+"/folder", "cur/1.host:2,S", "From: bob@example.org\nSubject: filed\n\ntext\n")
+	run("copied: 4,", "export.1", export, top)
+	run("copied: 1,", "folder.1", folder, top+"/.Old")
+
+	c := d.login(t, user, nil)
+	for _, name := range []string{"Filed", "Trash"} {
+		ok(t, "CREATE", c.Create(name, nil).Wait())
+	}
+	move := func(from, to string) {
+		t.Helper()
+		selectBox(t, c, from)
+		_, err := c.Move(all(), to).Wait()
+		ok(t, "MOVE", err)
+	}
+	move("Old", "Filed")
+	move("Notes", "Filed")
+	ok(t, "RENAME", c.Rename("Clients", "Customers", nil).Wait())
+	ok(t, "UNSUBSCRIBE", c.Unsubscribe("Clients").Wait())
+	view := func() string {
+		return d.userView(t, user) + "\n\n" + d.doveadm(t, "mailbox", "status", "-u", user, "messages", "*")
+	}
+	want := view()
+	unchanged := func(said, journal, src, dst string, more ...string) {
+		t.Helper()
+		if run(said, journal, src, dst, more...); view() != want {
+			t.Fatalf("after %s Dovecot shows:\n%s\nwant:\n%s", journal, view(), want)
+		}
+	}
+	const skipped = "under other names, and not copied: "
+	unchanged(skipped+"1 message", "folder.2", folder, top+"/.Old")
+	unchanged(skipped+"1 message", "folder.3", folder, top+"/.Old", "--delete")
+	ok(t, "touch", os.Chtimes(export+"/Notes/a.eml", time.Time{}, time.Unix(1e9, 0)))
+	unchanged(skipped+"2 messages", "export.2", export, top)
+	unchanged(skipped+"2 messages", "renamed.1", putFiles(t, s.base+"/renamed", "Saved", inbox), top)
+
+	move("INBOX", "Trash")
+	want = view()
+	unchanged(skipped+"4 messages", "export.1", export, top)
+	for name, messages := range map[string]int{"INBOX": 0, "Trash": 2, "Filed": 2, "Customers": 1, "Old": 0, "Notes": 0} {
+		if got := selectBox(t, c, name); got != messages {
+			t.Errorf("%s has %d messages, want %d", name, got, messages)
+		}
+	}
+	d.checkLog(t)
 }

@@ -86,7 +86,7 @@ func (c *conversion) convert(e *entry) error {
 			if err != nil {
 				return err
 			}
-			it := c.message(e, m, seg, rel, seg.Flags+letters, sum.Sum(nil))
+			it := e.message(c.j, m, seg, rel, seg.Flags+letters, sum.Sum(nil))
 			it.size = size.n
 			uids.add(seg.UID, filepath.Base(it.rel))
 			if err := c.submit(e, it, m, seg.Next-seg.From); err != nil {
@@ -97,7 +97,9 @@ func (c *conversion) convert(e *entry) error {
 	})
 	if it := uids.file(e); err == nil && it != nil {
 		c.inSource(it.rel)
-		err = c.pool.do(func(b *buffers) error { return c.soft(c.job(it, b)) })
+		if !c.twins.isVacated(it.rel) {
+			err = c.pool.do(func(b *buffers) error { return c.soft(c.job(it, b)) })
+		}
 	}
 	return c.softUnlessStopped(err)
 }
@@ -113,7 +115,8 @@ func (c *conversion) softUnlessStopped(err error) error {
 func (c *conversion) open(e *entry, rel string) (*liveFolder, error) {
 	c.inSource(rel)
 	c.inSource(filepath.Join(rel, maildir.KeywordsFile))
-	if c.writes && rel != e.rel {
+	writes := c.writes && !c.twins.isVacated(rel)
+	if writes && rel != e.rel {
 		folder := *e
 		folder.rel = rel
 		if err := c.makeMaildir(&folder); err != nil {
@@ -121,7 +124,7 @@ func (c *conversion) open(e *entry, rel string) (*liveFolder, error) {
 		}
 		c.subscribeLater(e, filepath.Base(rel)[1:])
 	}
-	return c.liveFolder(rel, !c.writes)
+	return c.liveFolder(rel, !writes)
 }
 
 func (c *conversion) submit(e *entry, it *item, m *mboxFile, bytes int64) error {
@@ -143,7 +146,7 @@ func (c *conversion) submit(e *entry, it *item, m *mboxFile, bytes int64) error 
 
 // message makes an item of a message, but for its size. Its name follows from where it was and what
 // it holds, so that no run makes it twice.
-func (r *run) message(e *entry, m *mboxFile, seg *segment, folder, flags string, sum []byte) *item {
+func (e *entry) message(j *journal, m *mboxFile, seg *segment, folder, flags string, sum []byte) *item {
 	place, offset := e.placeOf(m, seg, folder)
 	pathAt := func(date time.Time) string {
 		name := messageName(date, place, offset, sum)
@@ -154,11 +157,16 @@ func (r *run) message(e *entry, m *mboxFile, seg *segment, folder, flags string,
 	}
 	date := m.dateOf(seg)
 	for _, earlier := range []time.Time{seg.Date, m.modified} { // a journal of release 0.6 has no dates from headers
-		if !r.j.resumed || earlier.Equal(date) {
+		if !j.resumed || earlier.Equal(date) {
 			continue
 		}
-		if rec, known := r.j.file(pathAt(earlier)); known && rec.size != removedSize {
+		if j.has(pathAt(earlier)) {
 			date = earlier
+		}
+	}
+	if j.resumed && seg.Arrival.IsZero() { // the time of the source's file may have changed since
+		if mtime, known := j.message(slotOf(pathAt(date))); known {
+			date = time.Unix(0, mtime)
 		}
 	}
 	ns := date.UnixNano()
@@ -192,13 +200,8 @@ func (m *mboxFile) dateOf(seg *segment) time.Time {
 const convertedSuffix = ".mbox"
 
 func messageName(date time.Time, place string, offset int64, sum []byte) string {
-	return fmt.Sprintf("%s%dH%x%s", originOf(date, place), offset, sum[:8], convertedSuffix)
-}
-
-// originOf returns the part of a messageName that stays when the mbox is rewritten.
-func originOf(date time.Time, place string) string {
 	box := sha256.Sum256([]byte(place))
-	return fmt.Sprintf("%d.M%xO", max(date.Unix(), 0), box[:4])
+	return fmt.Sprintf("%d.M%xO%dH%x%s", max(date.Unix(), 0), box[:4], offset, sum[:8], convertedSuffix)
 }
 
 type counter struct {

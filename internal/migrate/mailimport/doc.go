@@ -11,8 +11,9 @@
 // killed goes on, and does not bring back what was changed in the destination
 // since. Without its last lines nothing is copied twice either: what is there
 // already with the same contents is taken as done. Messages of an mbox get names
-// that follow from the path, the offset and the contents alone. Nothing that
-// the import did not make is ever replaced or, by extras.go, removed.
+// that follow from the path, the offset and the contents alone. A message that the user
+// has under another name is not copied (twins.go). Nothing that the import did not make
+// is ever replaced or, by extras.go, removed.
 //
 // Ownership: one goroutine walks, hands files and messages to Options.Workers
 // others, and alone touches directories and hard links. run's counters and the

@@ -20,9 +20,6 @@ const removedSize = -1
 
 // inSource notes a path of the destination that the source still has.
 func (r *run) inSource(rel string) {
-	if r.j == nil {
-		return
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.current[keyOf(rel)] = true
@@ -82,6 +79,10 @@ func (x *extras) file(rel string, rec record) error {
 		return at("lstat", x.dst(rel), err)
 	case st.Size != rec.size || mtimeOf(&st) != rec.mtime:
 		x.note(Notice{Kind: Warning, Path: x.dst(found), Reason: "no longer in the source, but kept because it has changed since the import"})
+		return nil
+	case x.twins.paths[x.dst(found)]:
+		x.rep.Extra++
+		x.note(Notice{Kind: Extra, Path: x.dst(found), Reason: "the only copy of a message that the source now has elsewhere; --delete moves it"})
 		return nil
 	case !x.opt.Delete:
 		x.rep.Extra++
@@ -163,21 +164,13 @@ func (x *extras) prune(dir string) error {
 }
 
 // previewExtras is handleExtras for a dry run.
-func (r *run) previewExtras(ctx context.Context) (err error) {
-	if _, err := os.Stat(r.opt.State); err != nil {
-		return nil // no earlier run
-	}
-	if r.j, err = openJournal(r.opt.State, r.opt.Src, r.opt.Dst); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, r.j.close()) }()
-	r.rep.Journal, r.rep.Resumed = r.opt.State, r.j.resumed
-	if err := r.continuePlan(); err != nil {
-		return err
+func (r *run) previewExtras(ctx context.Context) error {
+	if !r.j.resumed {
+		return nil
 	}
 	p := r.workers(ctx)
 	c := r.newConversion(p, false, func(*item, *buffers) error { return nil })
-	err = p.wait(r.walk(p.ctx, func(error) {}, func(e *entry) error { // the scan has reported the errors
+	err := p.wait(r.walk(p.ctx, func(error) {}, func(e *entry) error { // the scan has reported the errors
 		if e.kind == mboxKind {
 			return c.convert(e)
 		} else if old := r.formerName(e); old != "" {

@@ -41,6 +41,9 @@ type record struct {
 	line        int
 }
 
+// isFile reports whether the record is that of a file which the import has not removed.
+func (r record) isFile() bool { return (r.kind == 'F' || r.kind == 'X') && r.size != removedSize }
+
 type pathKey [16]byte
 
 func keyOf(path string) (k pathKey) {
@@ -58,9 +61,10 @@ const (
 // journal remembers what is done. What it knew when opened is read without a
 // lock; add and sync are safe for concurrent use.
 type journal struct {
-	known   map[pathKey]record
-	resumed bool
-	history *history // nil unless root imports into a Pillarbox mount
+	known    map[pathKey]record
+	messages map[pathKey]copies // by messageKey
+	resumed  bool
+	history  *history // nil unless root imports into a Pillarbox mount
 
 	mu     sync.Mutex // held while syncing, so that a line S covers all above it
 	f      *os.File
@@ -71,38 +75,50 @@ type journal struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// openJournal opens or begins the journal at path, and locks it.
-func openJournal(path, src, dst string) (j *journal, err error) {
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return nil, fmt.Errorf("make the journal's directory: %w", err)
+// readJournal opens the journal at path, and locks it. If there is none, it returns an empty one,
+// which creates no file before begin.
+func readJournal(path, src, dst string) (*journal, error) {
+	j := &journal{known: map[pathKey]record{}, messages: map[pathKey]copies{}, dirs: map[string]bool{}}
+	if unix.Access(path, unix.F_OK) != nil {
+		return j, nil
 	}
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("open the journal: %w", err)
+	return j, j.open(path, src, dst)
+}
+
+// begin prepares the journal for records.
+func (j *journal) begin(path, src, dst string) error {
+	if j.synced = time.Now(); j.f != nil {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return fmt.Errorf("make the journal's directory: %w", err)
+	}
+	return j.open(path, src, dst)
+}
+
+func (j *journal) open(path, src, dst string) (err error) {
+	if j.f, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600); err != nil {
+		return fmt.Errorf("open the journal: %w", err)
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, f.Close())
+			err, j.f = errors.Join(err, j.f.Close()), nil
 		}
 	}()
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return nil, fmt.Errorf("lock the journal %s, is another import running? %w", path, err)
+	if err := unix.Flock(int(j.f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		return fmt.Errorf("lock the journal %s, is another import running? %w", path, err)
 	}
-	j = &journal{f: f, known: map[pathKey]record{}, dirs: map[string]bool{}, synced: time.Now()}
 	head := fmt.Sprintf("pillarbox-import 1 %q %q", src, dst)
 	if err := j.load(path, head); err != nil {
-		return nil, err
+		return err
 	}
-	if err := j.checkHistory(path, src, dst); err != nil {
-		return nil, err
+	if err := j.checkHistory(path, src, dst); err != nil || j.resumed {
+		return err
 	}
-	if !j.resumed {
-		if err := j.write(head); err != nil {
-			return nil, err
-		}
-		return j, syncPath(filepath.Dir(path))
+	if err := j.write(head); err != nil {
+		return err
 	}
-	return j, nil
+	return syncPath(filepath.Dir(path))
 }
 
 // load reads the journal and cuts off a last line that is not whole.
@@ -147,10 +163,39 @@ func (j *journal) load(path, head string) error {
 				return fmt.Errorf("the journal %s, line %d: %w", path, n, err)
 			}
 			k := keyOf(keyPrefix(r.kind) + name)
+			j.countMessage(name, j.known[k], r)
 			r.line = n
 			j.known[k] = r
 			waiting = append(waiting, k)
 		}
+	}
+}
+
+// copies are the files that the journal lists for one message in one folder.
+type copies struct {
+	count int
+	mtime int64 // of the latest
+}
+
+// messageKey takes the result of slotOf. It leaves out the date in the name of a converted message, which may be a file's time.
+func messageKey(slot string) pathKey {
+	dir, name := filepath.Split(slot)
+	if strings.HasSuffix(name, convertedSuffix) {
+		name = strings.TrimLeft(name, "0123456789")
+	}
+	return keyOf(dir + name)
+}
+
+// countMessage updates journal.messages for a record that replaces another.
+func (j *journal) countMessage(path string, old, r record) {
+	if old.isFile() == r.isFile() || folderOfMessage(path) == "" {
+		return
+	}
+	key := messageKey(slotOf(path))
+	if c := j.messages[key]; r.isFile() {
+		j.messages[key] = copies{c.count + 1, r.mtime}
+	} else {
+		j.messages[key] = copies{c.count - 1, c.mtime}
 	}
 }
 
@@ -214,6 +259,18 @@ func keyPrefix(kind byte) string {
 func (j *journal) file(path string) (record, bool) {
 	r, ok := j.known[keyOf(keyPrefix('F')+path)]
 	return r, ok
+}
+
+// has reports whether an earlier run has left a file at a path.
+func (j *journal) has(path string) bool {
+	r, _ := j.file(path)
+	return r.isFile()
+}
+
+// message returns the time of the copy that an earlier run has left of a message, with any flags. It takes the result of slotOf.
+func (j *journal) message(slot string) (mtime int64, known bool) {
+	c := j.messages[messageKey(slot)]
+	return c.mtime, c.count > 0
 }
 
 // mbox is file for an mbox that became the Maildir path.
@@ -296,7 +353,12 @@ func (j *journal) syncLocked() error {
 	return nil
 }
 
-func (j *journal) close() error { return j.f.Close() }
+func (j *journal) close() error {
+	if j.f == nil {
+		return nil
+	}
+	return j.f.Close()
+}
 
 func syncPath(path string) error {
 	f, err := os.Open(path)

@@ -90,22 +90,26 @@ func TestMHFolderGetsANotice(t *testing.T) {
 func TestOlderCopyInTheDestinationIsReported(t *testing.T) {
 	src, dst := t.TempDir(), t.TempDir()
 	for _, name := range []string{"cur/1:2,S", "new/3", "tmp/x"} {
-		put(t, src+"/a/Maildir/"+name, "text")
+		put(t, src+"/a/Maildir/"+name, "text "+uniqueName(name))
 	}
 	for _, name := range []string{"new/1", "new/2", ".Gone/cur/4", ".Gone/new/5"} {
-		put(t, dst+"/a/Maildir/"+name, "text")
+		put(t, dst+"/a/Maildir/"+name, "text "+uniqueName(name))
 	}
 	o := options(t, src, dst)
 	o.Delete = true
 	rep, err := Run(t.Context(), o)
 	notices := fmt.Sprint(rep.Notices)
-	if !errors.Is(err, ErrMismatch) || rep.Mismatches != 1 || !strings.Contains(rep.Errors[0], "new/1") {
-		t.Errorf("the duplicate is no difference: %v, %+v", err, rep)
+	if err != nil || rep.Moved != 1 || unix.Access(dst+"/a/Maildir/new/1", unix.F_OK) == nil {
+		t.Errorf("the older copy has not got the source's flags: %v, %+v", err, rep)
 	}
 	if !strings.Contains(notices, "1 extra message") || !strings.Contains(notices, ".Gone") {
 		t.Errorf("the notices omit deleted mail: %s", notices)
 	}
 	must(t, unix.Access(dst+"/a/Maildir/new/2", unix.F_OK))
+	put(t, dst+"/a/Maildir/new/1", "text")
+	if rep, err := Run(t.Context(), o); !errors.Is(err, ErrMismatch) || !strings.Contains(fmt.Sprint(rep.Errors), "new/1: is an extra copy") {
+		t.Errorf("a duplicate is no difference: %v, %+v", err, rep)
+	}
 }
 
 func TestHashedHomesGetAWarning(t *testing.T) {

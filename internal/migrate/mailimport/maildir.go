@@ -72,7 +72,7 @@ func (c *conversion) copyMbox(e *entry) (err error) {
 	if e.emls == nil {
 		err = c.noteMbox(e)
 	}
-	if err == nil {
+	if err == nil && !c.twins.isVacated(e.rel) {
 		err = c.makeMaildir(e)
 	}
 	if err != nil {

@@ -42,7 +42,7 @@ type Options struct {
 	Refuse    bool         // copy nothing if a notice is an obstacle
 	VerifyAll bool         // also compare the files that an earlier run has verified
 	Store     Store        // that holds Dst
-	Warn      func(Notice) // if set, receives the Store.Misfits before the copy begins
+	Warn      func(Notice) // if set, receives the Store.Misfits before the copy begins, instead of the report
 
 	Dovecot *doveadm.Server // if set, checks and confirms an import into one account of Store
 
@@ -159,7 +159,8 @@ type Report struct {
 	SplitBytes int64 `json:"split_bytes"` // that hard links across accounts take as copies, beyond Bytes
 
 	EmlFiles    int64  `json:"eml_files"`             // found, and converted to messages
-	Twins       int64  `json:"twins"`                 // messages of an export that the destination has under other names
+	Twins       int64  `json:"twins"`                 // messages that the user has under other names
+	Moved       int64  `json:"moved"`                 // such messages that Options.Delete moves to their place in the source
 	Confirmed   int64  `json:"confirmed"`             // messages that Dovecot has read
 	Hidden      int64  `json:"hidden"`                // messages that it does not show
 	Unconfirmed string `json:"unconfirmed,omitempty"` // why it was not asked

@@ -97,7 +97,7 @@ func (r *run) copyEntry(e *entry, b *buffers, kind byte) error {
 // place brings an item to its path if it is not there, and notes it as kind. It
 // never replaces what the import did not make.
 func (r *run) place(it *item, b *buffers, kind byte) error {
-	if r.hasTwin(it) {
+	if r.twins.has(it) {
 		r.tally(&r.rep.Present)
 		return nil
 	}
@@ -288,7 +288,7 @@ func (c *comparer) end() bool {
 
 // copyLink gives a file another name.
 func (r *run) copyLink(e *entry, b *buffers) error {
-	if r.hasTwin(&item{rel: e.rel}) {
+	if r.twins.has(&item{rel: e.rel}) {
 		return r.copyEntry(e, b, 'F')
 	}
 	if err := r.followFlags(e); err != nil {

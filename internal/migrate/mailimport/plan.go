@@ -58,11 +58,9 @@ func (r *run) scanMbox(ctx context.Context, e *entry, fail func(error)) error {
 				r.note(Notice{Kind: Warning, Path: m.path, Reason: "converted from UTF-16; text in other character sets than UTF-8 may be garbled"})
 			}
 		}
-		forOneUser := r.box.top != "" && !seg.Internal
-		if r.planMessage(ctx, e, seg, &p); forOneUser || seg.Exported || e.takeout || e.emls != nil {
-			if err := r.offerExported(e, m, seg); err != nil {
-				return err
-			}
+		r.planMessage(ctx, e, seg, &p)
+		if err := r.twins.offerConverted(e, m, seg); err != nil {
+			return err
 		}
 		for _, d := range seg.Doubts {
 			line, err := lines.lineAt(d.offset)

@@ -47,12 +47,6 @@ func (r *run) namesakes(rel string) []string {
 	return f.folders[folder][uniqueName(rel)]
 }
 
-// inJournal reports whether an earlier run has left a file at rel.
-func (r *run) inJournal(rel string) bool {
-	rec, known := r.j.file(rel)
-	return known && rec.size != removedSize
-}
-
 // presentName returns the path that a converted message has now, or "". Its unique name includes a hash of its contents.
 // A name that the journal knows does not count: then the source's flags have changed, and --delete removes that file.
 func (r *run) presentName(it *item) string {
@@ -60,7 +54,7 @@ func (r *run) presentName(it *item) string {
 		return ""
 	}
 	for _, rel := range r.namesakes(it.rel) {
-		if !r.inJournal(rel) {
+		if !r.j.has(rel) {
 			return r.dst(rel)
 		}
 	}
@@ -77,7 +71,7 @@ func (r *run) formerName(e *entry) string {
 	for _, old := range r.namesakes(e.rel) {
 		inSource := filepath.Join(filepath.Dir(filepath.Dir(e.src)), filepath.Base(filepath.Dir(old)), filepath.Base(old))
 		switch {
-		case r.inJournal(e.rel) && rec.durable && !r.inJournal(old): // only the destination's flags have changed
+		case r.j.has(e.rel) && rec.durable && !r.j.has(old): // only the destination's flags have changed
 		case uncached.Lstat(inSource, &st) == nil: // another message
 		case unix.Lstat(r.dst(old), &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFREG && st.Size == e.st.Size && mtimeOf(&st) == mtimeOf(&e.st):
 			return old
@@ -88,8 +82,12 @@ func (r *run) formerName(e *entry) string {
 
 // followFlags gives the earlier copy of a message its new name. The caller then compares the contents.
 func (r *run) followFlags(e *entry) error {
+	it := &item{rel: e.rel}
+	if err := r.twins.moveIntoPlace(it); err != nil || r.twins.has(it) {
+		return err
+	}
 	old := r.formerName(e)
-	if old == "" || r.hasTwin(&item{rel: e.rel}) {
+	if old == "" {
 		return nil
 	}
 	if err := os.Rename(r.dst(old), r.dst(e.rel)); err != nil {

@@ -57,11 +57,12 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		return nil, err
 	}
 	r := &run{opt: o, split: map[string]bool{}, current: map[pathKey]bool{}, subscriptions: map[string][]string{}, swept: map[pathKey]bool{}}
-	r.twins = twins{offers: map[string][]*offer{}, present: map[string]twin{}}
 	r.rep = Report{Source: o.Src, Destination: o.Dst, Refused: map[string]int{}, Errors: []string{}, Notices: []Notice{}}
 	for _, n := range o.Store.Misfits(o.Src, o.Dst) {
-		if r.note(n); o.Warn != nil && (!n.Obstacle || !o.Refuse) {
+		if o.Warn != nil && (!n.Obstacle || !o.Refuse) {
 			o.Warn(n)
+		} else {
+			r.note(n)
 		}
 	}
 	r.only = r.opt.joinEarlier()
@@ -87,32 +88,32 @@ func (r *run) all(ctx context.Context) (err error) {
 	if err := r.findMailbox(ctx); err != nil {
 		return err
 	}
+	if r.j, err = readJournal(r.opt.State, r.opt.Src, r.opt.Dst); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.j.close()) }()
+	if r.rep.Resumed = r.j.resumed; r.j.resumed {
+		r.rep.Journal = r.opt.State
+	}
 	if err := r.scan(ctx); err != nil {
 		return err
 	}
-	if err := r.findTwins(ctx); err != nil {
-		return err
-	}
-	if r.checkMailbox(ctx); unix.Access(r.opt.State, unix.F_OK) != nil { // otherwise the journal says what remains
-		r.checkQuotas()
-	}
+	r.checkMailbox(ctx)
+	r.checkQuotas()
+	refusal := cmp.Or(r.obstacle(), r.checkSpace())
 	if r.opt.DryRun {
-		return r.preview(ctx)
+		if err := r.previewExtras(ctx); err != nil || refusal == nil {
+			return err
+		}
+		return fmt.Errorf("%w: %w", ErrWouldRefuse, refusal)
+	} else if refusal != nil {
+		return fmt.Errorf("nothing was copied: %w", refusal)
 	}
-	if err := r.obstacle(); err != nil {
-		return fmt.Errorf("nothing was copied: %w", err)
-	}
-	if r.j, err = openJournal(r.opt.State, r.opt.Src, r.opt.Dst); err != nil {
+	if err := r.j.begin(r.opt.State, r.opt.Src, r.opt.Dst); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, r.j.sync(), r.j.close()) }()
-	r.rep.Journal, r.rep.Resumed = r.opt.State, r.j.resumed
-	if err := cmp.Or(r.continuePlan(), r.obstacle()); err != nil {
-		return fmt.Errorf("nothing was copied: %w", err)
-	}
-	if err := r.checkSpace(); err != nil {
-		return err
-	}
+	r.rep.Journal = r.opt.State
+	defer func() { err = errors.Join(err, r.j.sync()) }()
 	if err := r.copy(ctx); err != nil {
 		return err
 	}
@@ -127,16 +128,6 @@ func (r *run) all(ctx context.Context) (err error) {
 	return r.verify(ctx)
 }
 
-// continuePlan takes the work of earlier runs out of the plan. It needs the open journal.
-func (r *run) continuePlan() error {
-	if !r.j.resumed {
-		return nil
-	}
-	err := r.dropOwnTwins()
-	r.checkQuotas()
-	return err
-}
-
 // obstacle returns the first notice for which the import is refused.
 func (r *run) obstacle() error {
 	i := slices.IndexFunc(r.rep.Notices, func(n Notice) bool { return n.Obstacle })
@@ -144,17 +135,6 @@ func (r *run) obstacle() error {
 		return nil
 	}
 	return fmt.Errorf("%q: %s; to import it like this anyway, add --force", r.rep.Notices[i].Path, r.rep.Notices[i].Reason)
-}
-
-// preview ends a dry run. It fails if the import itself would not begin.
-func (r *run) preview(ctx context.Context) error {
-	if err := r.previewExtras(ctx); err != nil {
-		return err
-	}
-	if err := cmp.Or(r.obstacle(), r.checkSpace()); err != nil {
-		return fmt.Errorf("%w: %w", ErrWouldRefuse, err)
-	}
-	return nil
 }
 
 func (r *run) checkSpace() error {
@@ -168,16 +148,10 @@ func (r *run) remaining() (bytes, messages int64) {
 	for _, f := range r.box.folders {
 		messages += f.messages
 	}
-	for _, t := range r.twins.present {
-		bytes, messages = bytes-t.bytes, messages-1
-	}
-	if r.j == nil || !r.j.resumed {
-		bytes, messages = bytes-r.twins.copiedBytes, messages-r.twins.copiedMessages
-	} else {
-		for _, rec := range r.j.known {
-			if (rec.kind == 'F' || rec.kind == 'X') && rec.size != removedSize {
-				bytes, messages = bytes-rec.size, messages-1
-			}
+	bytes, messages = bytes-r.twins.heldBytes, messages-r.twins.heldMessages
+	for _, rec := range r.j.known {
+		if rec.isFile() {
+			bytes, messages = bytes-rec.size, messages-1
 		}
 	}
 	return max(bytes, 0), max(messages, 0)
@@ -248,8 +222,13 @@ func (r *run) copy(ctx context.Context) error {
 	r.begin("copy")
 	var dirs, links []*entry
 	p := r.workers(ctx)
-	c := r.newConversion(p, true, func(it *item, b *buffers) error { return r.place(it, b, 'F') })
-	err := p.wait(r.walk(p.ctx, r.failed, func(e *entry) error {
+	c := r.newConversion(p, true, func(it *item, b *buffers) error {
+		if err := r.twins.moveIntoPlace(it); err != nil {
+			return err
+		}
+		return r.place(it, b, 'F')
+	})
+	err := p.wait(r.walk(p.ctx, r.failed, r.twins.omitVacated(func(e *entry) error {
 		switch e.kind {
 		case dirKind:
 			dirs = append(dirs, e)
@@ -266,7 +245,7 @@ func (r *run) copy(ctx context.Context) error {
 			return c.copyMbox(e)
 		}
 		return nil
-	}))
+	})))
 	err = cmp.Or(err, r.stager.flush())
 	b := newBuffers()
 	for _, e := range links {

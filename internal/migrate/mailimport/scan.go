@@ -47,24 +47,27 @@ func (r *run) note(n Notice) {
 	r.rep.Notices = append(r.rep.Notices, n)
 }
 
-// scan counts the source, and collects the notices about it.
+// scan counts the source, finds its twins, and collects the notices about it.
 func (r *run) scan(ctx context.Context) error {
 	fail := func(err error) {
 		if r.opt.DryRun { // otherwise the copy reports it
 			r.failed(err)
 		}
 	}
+	r.twins = newTwins(destination{dst: r.opt.Dst, root: r.dst(r.only), delete: r.opt.Delete, j: r.j, target: r.target}, r.box.top, r.opt.Store, r.note)
 	counts := map[string]*int64{} // of the Maildirs, in a dry run
 	w := r.newWalker(ctx, fail, func(e *entry) error {
 		r.countEntry(e)
 		if r.opt.DryRun {
 			r.listMailbox(e, counts)
 		}
-		if e.kind == partsKind {
-			return r.enterMaildir(ctx, e)
+		if beginsMaildir := e.isMaildir && !e.inMaildir; beginsMaildir || e.kind == mboxKind {
+			if err := r.twins.enter(ctx, r.dst(e.rel)); err != nil {
+				return err
+			}
 		}
-		if e.kind == fileKind || e.kind == linkKind {
-			r.offerFile(e)
+		if e.inMaildir && (e.kind == fileKind || e.kind == linkKind) {
+			r.twins.offerFile(e)
 		}
 		if e.kind != mboxKind {
 			return nil
@@ -77,7 +80,12 @@ func (r *run) scan(ctx context.Context) error {
 		return nil
 	})
 	w.note = r.note
-	return w.run()
+	if err := w.run(); err != nil {
+		return err
+	}
+	err := r.twins.finish(ctx)
+	r.rep.Twins, r.rep.Moved = int64(len(r.twins.present)), int64(len(r.twins.misplaced))
+	return err
 }
 
 func (r *run) countEntry(e *entry) {

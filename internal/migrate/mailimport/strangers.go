@@ -39,10 +39,9 @@ func isMail(path string, d os.DirEntry) bool {
 }
 
 func (r *run) isStranger(rel string) bool {
-	rec, imported := r.j.file(rel)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !r.current[keyOf(rel)] && (!imported || rec.size == removedSize)
+	return !r.current[keyOf(rel)] && !r.j.has(rel) && !r.twins.paths[r.dst(rel)]
 }
 
 // checkMessages finds the strangers in a Maildir folder. One with the unique name of an imported

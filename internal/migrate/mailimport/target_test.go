@@ -82,15 +82,6 @@ func TestMaildirIsNotDoubledWithoutJournal(t *testing.T) {
 	}
 }
 
-func TestSecondMboxFillsItsOwnFolder(t *testing.T) {
-	o := intoMaildir(t, "Inbox", mbox("x"))
-	imported(t, o)
-	saved := intoMaildir(t, "Saved", mbox("x"))
-	saved.Dst = o.Dst
-	imported(t, saved)
-	wantText(t, "folders", folders(t, o.Dst), ".=1 .Saved=1")
-}
-
 func TestUnconvertedImportRefusesLinks(t *testing.T) {
 	o := intoMaildir(t, "cur/1:2,", mail("x"))
 	o.NoConvert, o.Store = true, Store{Point: filepath.Dir(o.Dst), Depth: 1}
@@ -120,5 +111,5 @@ func TestRenamedFolderKeepsItsOwnCopy(t *testing.T) {
 	imported(t, o)
 	must(t, errors.Join(os.Rename(o.Dst+"/.B", o.Dst+"/.C"), os.Remove(o.Dst+"/.A/cur/1:2,"), os.Remove(o.State)))
 	imported(t, o)
-	wantText(t, "folders", folders(t, o.Dst), ".=0 .A=1 .B=0 .C=1")
+	wantText(t, "folders", folders(t, o.Dst), ".=0 .A=1 .C=1")
 }

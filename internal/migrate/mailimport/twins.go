@@ -1,179 +1,217 @@
 package mailimport
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"fmt"
-	"io"
+	"maps"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-
-	"golang.org/x/sys/unix"
 )
 
-// twins finds the messages that the destination has under other names, because they came from
-// there or the user has moved or flagged them. A twin has the same date and text, and stands for one message.
+// twins knows the messages of the source that their users already have under other names. The rule is the same
+// for all formats and options: a message in any folder of a user's Maildir stands for one message of the source
+// with the same text. twinSearch has the details.
+//
+// The scan offers each message. After finish, the results are safe for concurrent use.
 type twins struct {
-	offers  map[string][]*offer // of converted mail, by the path of the user's Maildir
-	present map[string]twin     // by offer.key; read-only during the copy
+	destination
+	mailboxTop string // see mailbox.top
+	store      Store
+	note       func(Notice)
 
-	copiedBytes, copiedMessages int64 // see twinSearch.copied
+	offers map[string][]*offer // by the user's Maildir, until the scan leaves it
+	top    string              // the Maildir that gets the current offers; "" if it does not exist yet
 
-	top      string // the Maildir that the scan is in
-	compares bool   // its files are offered
-	files    []*offer
+	present   map[string]bool   // the keys of the offers whose twins stay where they are
+	misplaced map[string]string // by key, the paths of the twins that --delete moves
+	paths     map[string]bool   // of all twins
+	vacated   map[string]bool   // missing folders that would get no message
+
+	heldBytes, heldMessages int64 // of the source, in files of the destination that the journal does not list
 }
 
 // offer is a message of the source.
 type offer struct {
-	key         string // the path that it would get; of converted mail, the folder and the unique name
-	folder      string
-	date, bytes int64
+	key, folder string // see keyFor
+	date, size  int64  // of the copy; seconds and bytes
+	undated     bool   // its date is only the time of the source's file
+	bytes       int64  // its share of Report.Bytes
+	copied      bool   // by an earlier run, so that this one would not bring it back
 	sum         textSum
 	file        string // of a Maildir; it is hashed only when needed
-	origin      string // see originOf; empty if the source has all of the user's folders
 }
 
-type twin struct {
-	*offer
-	path string
-}
-
-// isOtherCopy reports whether a message was imported from another mbox. Then the user had filed it twice.
-func (o *offer) isOtherCopy(name string) bool {
-	return o.origin != "" && strings.HasSuffix(name, convertedSuffix) && !strings.HasPrefix(name, o.origin)
-}
-
-// offerExported notes a message for each of its folders, unless the user has no Maildir yet.
-func (r *run) offerExported(e *entry, m *mboxFile, seg *segment) error {
-	top := r.dst(e.rel)
-	if e.rel != "." && strings.HasPrefix(filepath.Base(top), ".") {
-		top = filepath.Dir(top)
-	}
-	if r.twins.offers[top] == nil && !isDir(top) {
-		return nil
-	}
-	whole, sum := sha256.New(), sha256.New()
-	text := &lineEnder{w: sum, last: '\n'}
-	if err := seg.writeMessage(io.MultiWriter(whole, text), m); err != nil {
-		return err
-	}
-	exact := whole.Sum(nil)
-	if text.last != '\n' { // as in exportedSum
-		sum.Write([]byte{'\n'})
-	}
-	for _, rel := range e.foldersOf(seg) {
-		o := &offer{folder: r.dst(rel), date: m.dateOf(seg).Unix(), bytes: seg.Next - seg.From, sum: textSum(sum.Sum(nil))}
-		place, offset := e.placeOf(m, seg, rel)
-		if o.key = filepath.Join(o.folder, messageName(m.dateOf(seg), place, offset, exact)); !seg.Exported && !e.takeout {
-			o.origin = originOf(m.dateOf(seg), place)
-		}
-		r.twins.offers[top] = append(r.twins.offers[top], o)
-	}
-	return nil
-}
-
-// lineEnder drops carriage returns, and remembers the last byte.
-type lineEnder struct {
-	w    io.Writer
-	last byte
-}
-
-func (l *lineEnder) Write(p []byte) (int, error) {
-	if len(p) > 0 {
-		l.last = p[len(p)-1]
-	}
-	_, err := l.w.Write(bytes.ReplaceAll(p, []byte{'\r'}, nil))
-	return len(p), err
-}
-
-// enterMaildir ends the comparison of the last Maildir, unless an entry is one of its folders.
-// So only one user's offers are in memory.
-func (r *run) enterMaildir(ctx context.Context, e *entry) error {
-	t, dir := &r.twins, r.dst(e.rel)
-	if t.top != "" && within(t.top, dir) {
-		return nil
-	}
-	err := r.findTwinsIn(ctx, t.top, t.files)
-	t.top, t.files = dir, nil
-	t.compares = !r.opt.Delete && isDir(dir) // with --delete, the source decides about folders and flags
-	return err
-}
-
-// offerFile notes a file if it is a message of the Maildir that the scan is in.
-func (r *run) offerFile(e *entry) {
-	t, path := &r.twins, r.dst(e.rel)
-	if folder := folderOfMessage(path); t.compares && folder != "" && within(t.top, path) {
-		t.files = append(t.files, &offer{key: path, folder: folder, date: e.st.Mtim.Sec, bytes: e.bytes(), file: e.src})
+func newTwins(d destination, mailboxTop string, store Store, note func(Notice)) twins {
+	return twins{
+		destination: d, mailboxTop: mailboxTop, store: store, note: note, offers: map[string][]*offer{},
+		present: map[string]bool{}, misplaced: map[string]string{}, paths: map[string]bool{}, vacated: map[string]bool{},
 	}
 }
 
-// hasTwin reports whether the destination has an item under another name.
-func (r *run) hasTwin(it *item) bool {
-	key := r.dst(it.rel)
+// keyFor returns the path that an item would get. For converted mail it returns the folder and the unique name.
+func (t *twins) keyFor(it *item) string {
+	path := filepath.Join(t.dst, it.rel)
 	if it.converted {
-		key = filepath.Join(folderOfMessage(key), uniqueName(key))
+		return slotOf(path)
 	}
-	_, present := r.twins.present[key]
-	return present
+	return path
 }
 
-// findTwins follows the scan. It takes the messages that are present out of the plan.
-func (r *run) findTwins(ctx context.Context) error {
-	err := r.findTwinsIn(ctx, r.twins.top, r.twins.files)
-	for top, offers := range r.twins.offers {
-		if err == nil {
-			err = r.findTwinsIn(ctx, top, offers)
+// slotOf returns the folder and the unique name of a message. A change of flags keeps them.
+func slotOf(path string) string {
+	return filepath.Join(filepath.Dir(filepath.Dir(path)), uniqueName(path))
+}
+
+// enter announces the folder or the Maildir that gets the next offers.
+func (t *twins) enter(ctx context.Context, dir string) error {
+	if t.top = t.maildirOf(dir); t.offers[t.top] == nil && !isDir(t.top) {
+		t.top = ""
+	}
+	return t.compareAllBut(ctx, dir)
+}
+
+// finish ends the scan.
+func (t *twins) finish(ctx context.Context) error { return t.compareAllBut(ctx, "") }
+
+// compareAllBut compares the Maildirs that do not hold a directory. So only one user's offers are in memory.
+func (t *twins) compareAllBut(ctx context.Context, dir string) error {
+	for top, offers := range t.offers {
+		if within(top, dir) {
+			continue
 		}
-	}
-	r.rep.Twins = int64(len(r.twins.present))
-	return err
-}
-
-func (r *run) findTwinsIn(ctx context.Context, top string, offers []*offer) error {
-	if len(offers) == 0 {
-		return nil
-	}
-	to, err := r.target()
-	if err != nil {
-		return err
-	}
-	search := twinSearch{top: top, onlyForeign: r.opt.Delete && unix.Access(r.opt.State, unix.F_OK) == nil}
-	found, err := search.run(ctx, to, offers)
-	if err != nil {
-		return fmt.Errorf("compare the source with the mail in %s: %w", top, err)
-	}
-	for _, o := range search.copied {
-		r.twins.copiedBytes, r.twins.copiedMessages = r.twins.copiedBytes+o.bytes, r.twins.copiedMessages+1
-	}
-	for o, path := range found {
-		r.twins.present[o.key] = twin{o, path}
+		delete(t.offers, top)
+		if err := t.compare(ctx, top, offers); err != nil {
+			return fmt.Errorf("compare the source with the mail in %s: %w", top, err)
+		}
 	}
 	return nil
 }
 
-// dropOwnTwins forgets the twins of messages that an earlier run has copied under another path.
-// Those have changed in the source, which the import follows.
-func (r *run) dropOwnTwins() error {
-	byName := map[string]string{} // the keys of twins in their own folders
-	for key, t := range r.twins.present {
-		if t.file != "" && r.inJournal(r.relOf(t.path)) {
-			delete(r.twins.present, key)
-		} else if t.file != "" && folderOfMessage(t.path) == t.folder && !r.inJournal(r.relOf(key)) {
-			byName[filepath.Join(t.folder, uniqueName(key))] = key
-		}
+// maildirOf returns the top of the Maildir that has a folder. It may lie above the destination.
+func (t *twins) maildirOf(dir string) string {
+	if t.mailboxTop != "" && within(t.mailboxTop, dir) {
+		return t.mailboxTop
 	}
-	defer func() { r.rep.Twins = int64(len(r.twins.present)) }()
-	if len(byName) == 0 {
-		return nil
+	parent := filepath.Dir(dir)
+	if isDotted(dir) && (HasMaildirParts(parent) || dir != t.root && IsFolderTree(parent)) {
+		return parent
 	}
-	return r.j.eachEarlier(func(rel string, rec record) error {
-		if rec.size != removedSize {
-			delete(r.twins.present, byName[filepath.Join(folderOfMessage(r.dst(rel)), uniqueName(rel))])
-		}
-		return nil
-	})
+	isUsers := func(dir string) bool { return t.store.Point == "" || t.store.Levels(dir) <= 0 }
+	for within(dir, t.root) && dir != parent && isUsers(parent) && HasMaildirParts(parent) { // LAYOUT=fs
+		dir, parent = parent, filepath.Dir(parent)
+	}
+	return dir
 }
 
-func (r *run) relOf(path string) string { return strings.TrimPrefix(path, r.opt.Dst+"/") }
+func isDotted(path string) bool { return strings.HasPrefix(filepath.Base(path), ".") }
+
+// offerFile notes a file of a Maildir, if it is a message.
+func (t *twins) offerFile(e *entry) {
+	if t.top != "" && within(t.top, folderOfMessage(filepath.Join(t.dst, e.rel))) {
+		t.add(&item{rel: e.rel, size: e.st.Size, mtime: mtimeOf(&e.st)}, offer{bytes: e.bytes(), file: e.src})
+	}
+}
+
+// offerConverted notes a message of an mbox or an .eml file for each of its folders.
+func (t *twins) offerConverted(e *entry, m *mboxFile, seg *segment) error {
+	if t.top == "" || seg.Internal {
+		return nil
+	}
+	hashes := newTextHasher()
+	size := &counter{w: hashes}
+	if err := seg.writeMessage(size, m); err != nil {
+		return err
+	}
+	exact, text := hashes.sums()
+	for _, rel := range e.foldersOf(seg) {
+		it := e.message(t.j, m, seg, rel, seg.Flags, exact)
+		it.size = size.n
+		t.add(it, offer{undated: seg.Arrival.IsZero(), bytes: seg.Next - seg.From, sum: text})
+	}
+	return nil
+}
+
+func (t *twins) add(it *item, o offer) {
+	rec, known := t.j.file(it.rel)
+	o.copied = known && rec.durable && rec.size == it.size && rec.mtime == it.mtime
+	o.key, o.folder = t.keyFor(it), folderOfMessage(filepath.Join(t.dst, it.rel))
+	o.date, o.size = secondsOf(it.mtime), it.size
+	t.offers[t.top] = append(t.offers[t.top], &o)
+}
+
+// compare adds the twins in one user's Maildir to the results.
+func (t *twins) compare(ctx context.Context, top string, offers []*offer) error {
+	search := twinSearch{destination: t.destination, top: top}
+	if err := search.run(ctx, offers); err != nil {
+		return err
+	}
+	needed := map[string]bool{} // by folder: it gets or has a message
+	for _, o := range offers {
+		l, missing := search.found[o.key], search.missing[o.key]
+		switch {
+		case l == nil:
+		case t.moves(o, l):
+			t.misplaced[o.key], t.paths[l.Path] = l.Path, true
+		default:
+			t.present[o.key], t.paths[l.Path] = true, true
+		}
+		if listed := t.imported(o) || l != nil && t.owns(l); !missing && !listed {
+			t.heldBytes, t.heldMessages = t.heldBytes+o.bytes, t.heldMessages+1
+		}
+		folder, deleted := childOf(top, o.folder), missing && o.copied
+		needed[folder] = needed[folder] || !t.present[o.key] && !deleted
+	}
+	for _, folder := range slices.Sorted(maps.Keys(needed)) {
+		if !needed[folder] && !search.dirs[folder] && isDotted(folder) && !within(folder, t.root) {
+			t.vacated[folder] = true
+			t.note(Notice{Kind: Skipped, Path: folder, Reason: "the folder is not created, because the user has its messages in other folders or has deleted them"})
+		}
+	}
+	return nil
+}
+
+// childOf returns the directory directly in top that is dir or holds it. For top itself it returns top.
+func childOf(top, dir string) string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(dir[len(top):], "/"), "/")
+	return filepath.Join(top, name)
+}
+
+// has reports whether an item needs no copy, because the destination has it under another name.
+func (t *twins) has(it *item) bool { return len(t.present) > 0 && t.present[t.keyFor(it)] }
+
+// moveIntoPlace gives a misplaced twin the path of its item. The caller then compares the contents.
+func (t *twins) moveIntoPlace(it *item) error {
+	if len(t.misplaced) == 0 {
+		return nil
+	}
+	from, to := t.misplaced[t.keyFor(it)], filepath.Join(t.dst, it.rel)
+	if _, err := os.Lstat(to); from == "" || err == nil {
+		return nil
+	}
+	t.j.touch(filepath.Dir(from))
+	return at("move a message to", to, os.Rename(from, to))
+}
+
+// isVacated reports whether a path of the destination is, or lies in, a folder that the import does not create.
+func (t *twins) isVacated(rel string) bool {
+	for ; len(t.vacated) > 0 && rel != "."; rel = filepath.Dir(rel) {
+		if t.vacated[filepath.Join(t.dst, rel)] {
+			return true
+		}
+	}
+	return false
+}
+
+// omitVacated wraps a visitor, so that it sees only the messages of a vacated folder, and no subscription to one.
+func (t *twins) omitVacated(visit func(*entry) error) func(*entry) error {
+	return func(e *entry) error {
+		e.subscriptions = slices.DeleteFunc(e.subscriptions, func(name string) bool { return t.vacated[filepath.Join(t.dst, e.rel, "."+name)] })
+		isMail := e.kind == mboxKind || (e.kind == fileKind || e.kind == linkKind) && folderOfMessage(e.rel) != ""
+		if !isMail && t.isVacated(e.rel) {
+			return nil
+		}
+		return visit(e)
+	}
+}

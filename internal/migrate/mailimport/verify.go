@@ -17,7 +17,7 @@ func (r *run) verify(ctx context.Context) error {
 	r.reflagged.forget()
 	p := r.workers(ctx)
 	c := r.newConversion(p, false, r.check)
-	return p.wait(r.newWalker(p.ctx, r.failed, func(e *entry) error {
+	return p.wait(r.newWalker(p.ctx, r.failed, r.twins.omitVacated(func(e *entry) error {
 		switch e.kind {
 		case dirKind:
 			r.checkStrangers(e)
@@ -32,7 +32,7 @@ func (r *run) verify(ctx context.Context) error {
 			return c.convert(e)
 		}
 		return nil
-	}).run())
+	})).run())
 }
 
 func (r *run) checkDir(e *entry) error {
@@ -78,7 +78,7 @@ func (r *run) checkLink(e *entry) error {
 // check compares a file or symlink.
 func (r *run) check(it *item, b *buffers) error {
 	r.tallyItem(it, &r.rep.Verified)
-	if r.hasTwin(it) { // the scan has compared it
+	if r.twins.has(it) { // the scan has compared it
 		return nil
 	}
 	dst := r.dst(it.rel)

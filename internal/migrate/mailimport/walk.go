@@ -145,10 +145,11 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 	if err != nil {
 		w.fail(fmt.Errorf("read a directory: %w", err))
 	}
+	e.isMaildir = isMaildir(e.src, list)
 	if err := w.visit(e); err != nil {
 		return err
 	}
-	if e.isMaildir = isMaildir(e.src, list); w.opt.NoConvert {
+	if w.opt.NoConvert {
 		inMaildir, err = inMaildir || e.isMaildir, nil
 	} else if e.isMaildir {
 		inMaildir, err = true, w.visit(&entry{kind: partsKind, src: e.src, rel: e.rel, st: e.st})
