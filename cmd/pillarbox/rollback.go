@@ -15,6 +15,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/core/wait"
@@ -207,6 +208,10 @@ func (r rolledBack) incomplete() error {
 		return failure(exitDamaged, "%s after that time, and overwritten; only a later backup can have the text, see 'pillarbox backup ls PATH'",
 			plural.Count(n, "message was delivered", "messages were delivered"))
 	}
+	if n := r.count(rewind.Doubtful); n > 0 {
+		return failure(exitDamaged, "%s have had mail that was delivered after that time; only a later backup can have it, see 'pillarbox backup ls --dbox PATH'",
+			plural.Count(n, "damaged or missing mdbox file may", "damaged or missing mdbox files may"))
+	}
 	return nil
 }
 
@@ -221,7 +226,7 @@ func (r rolledBack) text(dryRun bool) string {
 	if !r.Backup.IsZero() {
 		fmt.Fprintf(&text, "saved the present state in the backup of %s\n", formatTime(r.Backup))
 	}
-	returned := r.count(rewind.Repaired)
+	returned := 0
 	for _, m := range r.Paths {
 		returned += len(m.Messages)
 		for _, a := range m.Accounts {
@@ -231,6 +236,12 @@ func (r rolledBack) text(dryRun bool) string {
 			switch path := terminal.Quote(change.Path); change.Action {
 			case rewind.Renamed:
 				fmt.Fprintf(&text, "%s %s to %s\n", verb("rename", "renamed"), path, terminal.Quote(change.To))
+			case rewind.Repaired:
+				if fmt.Fprintln(&text, verb("repair", "repaired"), path); maildir.IsMessagePath(change.Path) {
+					returned++
+				}
+			case rewind.Doubtful:
+				fmt.Fprintln(&text, "no earlier copy of any newer mail in the damaged or missing", path)
 			case rewind.Reverted:
 				fmt.Fprintln(&text, verb("revert", "reverted"), path)
 			case rewind.Removed:

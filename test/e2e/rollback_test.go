@@ -154,12 +154,9 @@ func (s backedUpSite) rollsBack(t *testing.T, location string) {
 	as("new mail", func(c *imapclient.Client) error {
 		return errors.Join(appendMessage(c, note("fresh")), appendTo(c, "Hidden", note("newer")))
 	})
-	arrived := []string{"fresh", "newer"}
-	if !strings.HasPrefix(location, "mdbox") { // its expunges leave no trash
-		as("deleting new mail", func(c *imapclient.Client) error { return appendTo(c, "Loot", note("lost")) })
-		u.doveadm(t, "expunge", "-u", u.name, "mailbox", "Loot", "subject", "lost")
-		arrived = append(arrived, "lost")
-	}
+	as("deleting new mail", func(c *imapclient.Client) error { return appendTo(c, "Loot", note("lost")) })
+	u.doveadm(t, "expunge", "-u", u.name, "mailbox", "Loot", "subject", "lost")
+	arrived := []string{"fresh", "newer", "lost"}
 	damaged := view()
 	if !strings.HasPrefix(location, "mdbox") {
 		overwrite(t, u.home, "INBOX7")
@@ -234,57 +231,6 @@ func TestRemovedDomainReturnsWithoutMovedAccount(t *testing.T) {
 			t.Errorf("%s must return only Alice", command)
 		}
 	}
-}
-
-func TestRollbackOfOverwrittenMdbox(t *testing.T) {
-	s := newBackedUpSiteWithTrash(t)
-	const lost = "mailboxes/INBOX, UID 9"
-	for name, c := range map[string]struct{ damage, failure string }{
-		"whole":      {"echo pay us >m.1", lost},
-		"ransomware": {"echo pay us >m.1; mv m.1 m.1.locked", lost},
-		"renamed":    {"mv m.1 m.1.locked", lost},
-		"start":      {"printf %0900d 0 | dd of=m.1 conv=notrunc", ""},
-		"shifted":    {"tail -c +9 m.1 >rest; cat rest >m.1; rm rest", "move it out of the account"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
-			ok(t, "filling", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return fillForRollback(c, 8) }))
-			before, err := viewAccount(t.Context(), u.dovecot, u.name)
-			ok(t, "reading the account", err)
-			s.backUp(t)
-			args := s.command("rollback", "--yes", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
-			ok(t, "new mail", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error {
-				return errors.Join(attack(c), appendMessage(c, note("fresh")))
-			}))
-			storage, arrived := u.home+"/mdbox/storage", []string{"fresh"}
-			must(t, 0, "sh", "-ec", `cd "$0"; `+c.damage, storage)
-
-			if wantOutput(t, c.failure != "", c.failure, args...); c.failure != "" {
-				arrived = nil
-			}
-			if name == "shifted" {
-				wantOutput(t, true, c.failure, args...)
-				must(t, 0, "mv", storage+"/m.1", s.base)
-				u.doveadm(t, "force-resync", "-u", u.name, "*")
-				harness.Run(t, args...)
-			}
-			wantOutput(t, false, "messages returned: 0, moved back: 0", args...)
-			after, err := viewAccount(t.Context(), u.dovecot, u.name)
-			ok(t, "reading the account", err)
-			after.wantRolledBack(t, u.name, before, after, arrived...)
-		})
-	}
-}
-
-func TestRollbackOfOverwrittenSdboxRepeats(t *testing.T) {
-	s := newBackedUpSiteWithTrash(t)
-	u := newLayoutUser(t, s.site, "mail_location = sdbox:~/sdbox")
-	ok(t, "filling", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return fillForRollback(c, 3) }))
-	s.backUp(t)
-	args := s.command("rollback", "--yes", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
-	ok(t, "overwriting", os.WriteFile(u.home+"/sdbox/mailboxes/INBOX/dbox-Mails/u.3", harness.Incompressible(1, 300), 0))
-	wantOutput(t, false, "messages returned: 1,", args...)
-	wantOutput(t, false, "messages returned: 0,", args...)
 }
 
 // TestGrownSiteRollsBack damages 200 accounts through one host, and rolls them back on the other under load.

@@ -10,7 +10,7 @@ import (
 const fileHeader = "2 M1e C1\n"
 
 func record(body string) string {
-	return fmt.Sprintf("\x01\x02N          %016X\n%s\n\x01\x03\nR1\nBINBOX\n\n", len(body), body)
+	return fmt.Sprintf("\x01\x02N          %016X\n%s\n\x01\x03\nR1\nGa\nBINBOX\n\n", len(body), body)
 }
 
 func TestIntactMessages(t *testing.T) {

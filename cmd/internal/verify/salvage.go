@@ -14,15 +14,13 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/mon/monapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"
 )
 
-const (
-	brokenSuffix = ".broken" // Dovecot ignores such files
-	frameSize    = 64 << 10  // a damaged body can have intact frames
-)
+const frameSize = 64 << 10 // a damaged body can have intact frames
 
 var keptSuffix = regexp.MustCompile(`\.\d+\.broken$`)
 
@@ -76,8 +74,8 @@ func (v *verifier) salvage(ctx context.Context, name string, ino objstore.Ino) e
 		return err
 	}
 	defer damaged.Release()
-	if !strings.HasSuffix(name, brokenSuffix) {
-		s := Salvaged{Path: name, KeptAs: fmt.Sprintf("%s.%d%s", name, uint64(file.Ino), brokenSuffix)}
+	if !strings.HasSuffix(name, dboxfile.BrokenSuffix) {
+		s := Salvaged{Path: name, KeptAs: dboxfile.BrokenName(name, uint64(file.Ino))}
 		if content, s.Messages, err = intactMessages(content, gaps); err != nil {
 			return err
 		}

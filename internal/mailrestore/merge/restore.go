@@ -16,12 +16,13 @@ import (
 // RestoreOptions configure a restore.
 type RestoreOptions struct {
 	Period
-	To          Folder // the zero value restores each file to its own directory
-	KeepDeleted bool   // keep the Maildir flag T, which an IMAP expunge leaves behind
-	Shallow     bool   // restore only the files whose Item.Folder is the path, without subfolders
-	AllFiles    bool   // also restore the files of a live account that are not mail
-	SameOwner   bool   // an account that was created again belongs to the same person
-	NoReplaced  bool   // leave the dbox files that another file of their folder has replaced
+	To          Folder   // the zero value restores each file to its own directory
+	KeepDeleted bool     // keep the Maildir flag T, which an IMAP expunge leaves behind
+	Shallow     bool     // restore only the files whose Item.Folder is the path, without subfolders
+	AllFiles    bool     // also restore the files of a live account that are not mail
+	SameOwner   bool     // an account that was created again belongs to the same person
+	NoReplaced  bool     // leave the dbox files that another file of their folder has replaced
+	Except      []string // directories whose entries stay in the trash
 	DryRun      bool
 	Headers     bool                    // a restored Item gets its sender and subject
 	DovecotConf string                  // "" for the default configuration

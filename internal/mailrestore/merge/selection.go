@@ -53,17 +53,22 @@ type selection struct {
 	Period
 	path    string
 	shallow bool
+	except  []string
 }
 
-func (r *Restore) selection() selection { return selection{r.Period, r.Path, r.Shallow} }
+func (r *Restore) selection() selection { return selection{r.Period, r.Path, r.Shallow, r.Except} }
+
+func (s selection) skips(d *Dir) bool {
+	return slices.ContainsFunc(s.except, func(path string) bool { return mountpoint.Within(d.Path, path) })
+}
 
 func (s selection) hasFile(f *File) bool {
-	excluded := f.IsControl() || s.shallow && f.Item().Folder != s.path
+	excluded := f.IsControl() || s.skips(f.Dir) || s.shallow && f.Item().Folder != s.path
 	return !excluded && s.Includes(f.Deleted) && f.Within(s.path)
 }
 
 func (s selection) hasDir(d *Dir) bool {
-	return !s.shallow && s.Includes(d.Deleted) && d.Within(s.path)
+	return !s.shallow && !s.skips(d) && s.Includes(d.Deleted) && d.Within(s.path)
 }
 
 // Selected returns the entries of the trash that the options ask for.

@@ -25,6 +25,7 @@ type Rewind struct {
 	DryRun  bool
 	Deleted func(objstore.Ino, string) bool // reports whether a message, by inode and name, was gone at the requested time
 	Report  func(Change)
+	Mdboxes []string // their paths; RenameFolders sets them
 
 	settled bool // the folders have their earlier names, as far as possible
 }
@@ -37,11 +38,12 @@ const (
 	Renamed     Action = "renamed"     // a folder
 	Moved       Action = "moved"       // a message
 	Flagged     Action = "flagged"     // a message
-	Repaired    Action = "repaired"    // an overwritten dbox file
+	Repaired    Action = "repaired"    // a damaged or missing dbox file
 	Reverted    Action = "reverted"    // a setting
 	Removed     Action = "removed"     // a setting
 	Kept        Action = "kept"        // a message that has arrived since
 	Overwritten Action = "overwritten" // the same, and its text is lost
+	Doubtful    Action = "doubtful"    // a damaged or missing mdbox file that may have had such messages
 	Left        Action = "left"        // a changed or deleted file that is neither mail nor a setting
 	Failed      Action = "failed"
 )
@@ -73,6 +75,11 @@ func (s *Snapshot) RenameFolders(ctx context.Context, m *merge.Mount) error {
 	}
 	if t.maildirs+len(t.dboxes) == 0 && slices.ContainsFunc(t.Files, func(f *merge.File) bool { return !isSetting(f.Name) && f.Attr.Size > 0 }) {
 		return ErrOtherFormat
+	}
+	for _, box := range t.dboxes {
+		if box.Format == "mdbox" {
+			s.Rewind.Mdboxes = append(s.Rewind.Mdboxes, box.Path)
+		}
 	}
 	for _, old := range slices.Backward(slices.Sorted(maps.Keys(t.renamed))) { // subfolders first
 		now := t.renamed[old]
@@ -194,7 +201,7 @@ func (c *Comparison) move(ctx context.Context, l *mailmerge.Live, to string) err
 	return cmp.Or(err, errors.New("the user has just moved or deleted it; repeat the command"))
 }
 
-// ReportArrivals lists the Maildir messages that the snapshot lacks, and the lost dbox files.
+// ReportArrivals lists the Maildir messages that the snapshot lacks, and the lost sdbox files.
 func (c *Comparison) ReportArrivals(ctx context.Context) error {
 	known := map[*mailmerge.Live]bool{}
 	for _, p := range c.pairs {
@@ -215,7 +222,7 @@ func (c *Comparison) ReportArrivals(ctx context.Context) error {
 		}
 		c.tree.snapshot.Rewind.Report(change)
 	}
-	return c.reportBroken()
+	return c.reportLostSdbox(ctx)
 }
 
 // Newer returns those of the trash's messages that the snapshot lacks.

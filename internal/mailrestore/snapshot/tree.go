@@ -45,8 +45,6 @@ type Dbox struct {
 	Top    objstore.Ino
 	// Partial means that its indexes, or some of its mail, are in another directory.
 	Partial bool
-	// Broken is an mdbox file that has lost its name, so the index may list newer mail that is gone. A rollback sets it.
-	Broken string
 }
 
 func (s *Snapshot) readTree(ctx context.Context, m *merge.Mount) (*tree, error) {

@@ -19,6 +19,8 @@ import (
 	"pillarbox/objstore"
 )
 
+const stagedFields = "mailbox mailbox-guid uid guid size.virtual"
+
 // dboxMerge adds the missing messages of an sdbox or mdbox with 'doveadm import'. Only Dovecot
 // can read and update the indexes of those formats.
 type dboxMerge struct {
@@ -40,8 +42,10 @@ type dboxMerge struct {
 func (d *dboxMerge) run(ctx context.Context, rd *reader) error {
 	d.report.Dbox = true
 	return d.withMessages(ctx, rd, func(old []doveadm.Row) error {
-		if d.Rollback != nil && d.doubt == nil {
-			if err := d.rollBack(ctx); err != nil {
+		if d.Rollback != nil && d.doubt == nil && d.box.Format == "mdbox" {
+			return d.rollBackMdbox(ctx, rd, old)
+		} else if d.Rollback != nil && d.doubt == nil {
+			if _, err := d.rollBack(ctx); err != nil {
 				return err
 			}
 		}
@@ -98,7 +102,7 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 		if err := d.stage(ctx, rd, temp); err != nil {
 			return err
 		}
-		old, err := d.staged.Run(ctx, "fetch", "mailbox mailbox-guid uid guid size.virtual", "all")
+		old, err := d.staged.Run(ctx, "fetch", stagedFields, "all")
 		if err != nil {
 			return d.byHand(err)
 		}

@@ -112,7 +112,7 @@ func (p *dboxPlan) addFolders(ctx context.Context, old []doveadm.Row, missing ma
 		default:
 			if lost, found := p.files.DboxFolder(p.mailsOf(f.name)); found {
 				f.lost, f.create = &lost, f.name != "INBOX" && !p.hasFolder(f.name)
-			} else if len(f.messages) > 0 {
+			} else if len(f.messages) > 0 && !p.hasFolder(f.name) { // a rollback also stages mail for newer folders
 				return p.byHand(fmt.Errorf("the directory of the folder %q has an unexpected name", f.name))
 			}
 		}

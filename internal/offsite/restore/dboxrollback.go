@@ -3,7 +3,6 @@ package restore
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,25 +11,22 @@ import (
 	"pillarbox/internal/mailserver/doveadm"
 )
 
-// rollBack reverts the folders and flags of the messages that a dbox still has. The import of the others follows.
-func (d *dboxMerge) rollBack(ctx context.Context) error {
+// rollBack reverts the folders and flags of the messages that a dbox still has, and returns their GUIDs. The import of the others follows.
+func (d *dboxMerge) rollBack(ctx context.Context) (guids map[string]bool, _ error) {
 	if err := d.renameFolders(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	const fields = "mailbox mailbox-guid uid guid flags"
 	old, err := d.staged.Run(ctx, "fetch", fields, "all")
-	if err == nil && d.box.Broken != "" {
-		err = d.reportLost(ctx, old)
-	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	live, err := d.live.Run(ctx, "fetch", fields, "all")
 	if err != nil { // Dovecot has met an overwritten file, and set it aside
 		live, err = d.live.Run(ctx, "fetch", fields, "all")
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for i := range live {
 		live[i].Folder = d.names.Plain(live[i].Folder)
@@ -47,37 +43,17 @@ func (d *dboxMerge) rollBack(ctx context.Context) error {
 		d.report.change(snapshot.Change{Action: snapshot.Kept, Path: d.pathOf(m.Folder), UID: m.UID.String()})
 	}
 	if err := d.revertFlags(ctx, pairs); err != nil { // first, because a move changes the UIDs
-		return err
+		return nil, err
 	}
-	return d.revertMoves(ctx, pairs)
+	return guidsOf(live), d.revertMoves(ctx, pairs)
 }
 
-// reportLost has Dovecot rebuild the index of an mdbox, and names the messages that had no text any more.
-// It cannot tell a newer message from a moved one.
-func (d *dboxMerge) reportLost(ctx context.Context, old []doveadm.Row) error {
-	d.seq.Note(fmt.Sprintf("newer mail that was in %q is not shown; a later backup may have it; see 'pillarbox backup ls --dbox PATH'", d.box.Broken))
-	const fields = "mailbox mailbox-guid uid" // Dovecot reads no file for these
-	listed, err := d.live.Run(ctx, "fetch", fields, "all")
-	if err == nil {
-		_, err = d.live.Run(ctx, "force-resync", "INBOX")
+func guidsOf(messages []doveadm.Row) map[string]bool {
+	guids := map[string]bool{}
+	for _, m := range messages {
+		guids[m.GUID] = true
 	}
-	if err != nil {
-		return err
-	}
-	left, err := d.live.Run(ctx, "fetch", fields, "all")
-	if err != nil {
-		return err
-	}
-	present := map[doveadm.Row]bool{}
-	for _, m := range slices.Concat(left, old) {
-		present[doveadm.Row{FolderGUID: m.FolderGUID, UID: m.UID}] = true
-	}
-	for _, m := range listed {
-		if !present[doveadm.Row{FolderGUID: m.FolderGUID, UID: m.UID}] {
-			d.report.change(snapshot.Change{Action: snapshot.Overwritten, Path: d.pathOf(d.names.Plain(m.Folder)), UID: m.UID.String()})
-		}
-	}
-	return nil
+	return guids
 }
 
 // renameFolders works from the top, because subfolders move with their parent.

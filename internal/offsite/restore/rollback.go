@@ -3,7 +3,6 @@ package restore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,6 +20,9 @@ import (
 
 // Rollback makes a merge also revert the folders, flags and settings of whole accounts. Options.At is the requested time.
 type Rollback struct{ KeepSettings bool }
+
+// noteShortPlan is for a dry run, which must not let Dovecot meet a damaged file.
+const noteShortPlan = "the plan lacks the folders, flags and newer mail of dbox accounts with damaged files"
 
 // deletion identifies a message in the trash.
 type deletion struct {
@@ -55,7 +57,7 @@ func (m *merger) rollBack(ctx context.Context, rd *reader, e rootEntry, s *snaps
 			return err
 		}
 	}
-	if m.fromTrash, err = m.emptyBin(ctx, bin, entries, missing); missing || !m.DryRun { // otherwise see revertBefore
+	if m.fromTrash, err = m.emptyBin(ctx, bin, s.Rewind.Mdboxes, missing); missing || !m.DryRun { // otherwise see revertBefore
 		m.report.addMessages(m.fromTrash)
 	}
 	if err != nil {
@@ -95,16 +97,11 @@ func (m *merger) deletedBefore(entries []objstore.TrashEntry) func(objstore.Ino,
 	return func(ino objstore.Ino, name string) bool { return early[deletion{ino, mailmerge.Identity(name)}] }
 }
 
-// emptyBin returns the mail that was deleted since the requested time. In a live mdbox, those files are mostly purged ones.
-func (m *merger) emptyBin(ctx context.Context, bin *trash.Mount, entries []objstore.TrashEntry, missing bool) ([]merge.Item, error) {
-	period := merge.Period{Since: m.r.opt.At}
-	if !missing && slices.ContainsFunc(entries, func(e objstore.TrashEntry) bool {
-		return period.Includes(e.Deleted) && maildir.IsMdboxFile(maildir.MdboxStorage, e.Name)
-	}) {
-		m.seq.Note(fmt.Sprintf("%q has lost mdbox files since, which may have had newer mail; see 'pillarbox trash ls'", bin.Path))
-		return nil, nil
-	}
-	r, err := bin.Restore(ctx, merge.RestoreOptions{Period: period, SameOwner: m.SameOwner, NoReplaced: true, DryRun: m.DryRun, DovecotConf: m.DovecotConf, Progress: noProgress})
+// emptyBin returns the mail that was deleted since the requested time. The files of an mdbox would not fit its live indexes.
+func (m *merger) emptyBin(ctx context.Context, bin *trash.Mount, mdboxes []string, missing bool) ([]merge.Item, error) {
+	r, err := bin.Restore(ctx, merge.RestoreOptions{
+		Period: merge.Period{Since: m.r.opt.At}, Except: mdboxes, SameOwner: m.SameOwner, NoReplaced: true, DryRun: m.DryRun, DovecotConf: m.DovecotConf, Progress: noProgress,
+	})
 	if errors.Is(err, objstore.NotFound) && missing {
 		return nil, nil
 	}
@@ -128,10 +125,10 @@ func (m *merger) revertBefore(ctx context.Context, c *snapshot.Comparison) error
 			return err
 		}
 	}
-	boxes := len(c.Dboxes)
-	err := c.RepairDbox(ctx)
-	if len(c.Dboxes) < boxes {
-		m.seq.Note("the plan lacks the folders, flags and lost newer mail of dbox accounts with overwritten files")
+	repaired, err := c.RepairSdbox(ctx)
+	if repaired && m.DryRun {
+		m.seq.Note(noteShortPlan)
+		c.Dboxes = nil
 	}
 	return err
 }

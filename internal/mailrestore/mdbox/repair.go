@@ -1,0 +1,191 @@
+package mdbox
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/wait"
+	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailrestore/onmount"
+	"pillarbox/internal/mailserver/dboxfile"
+	"pillarbox/internal/mailserver/doveadm"
+	"pillarbox/objstore"
+)
+
+const (
+	// idGap keeps the number of a new file away from those that deliveries take until the rebuild.
+	idGap     = 1000
+	lockRetry = 50 * time.Millisecond
+	// lossMark is an empty file. It stands for lost messages of which nothing else remains, so that a repeated rollback fails too.
+	lossMark = "m.0" + dboxfile.BrokenSuffix
+)
+
+// WhileLocked keeps deliveries from appending to the storage files, so that they create new ones. Otherwise
+// one could write to a file that has lost its name, or a rebuild could add its message a second time.
+func (s *Storage) WhileLocked(ctx context.Context, fn func() error) error {
+	return s.Mount.Target.InDir(s.Path, func(dir *os.File) error {
+		names, err := s.list(ctx)
+		if err != nil {
+			return err
+		}
+		for _, name := range slices.DeleteFunc(names, func(name string) bool { return !isLiveName(name) }) {
+			f, err := onmount.OpenAt(dir, name, unix.O_RDONLY)
+			if onmount.IsMissing(err) {
+				continue
+			} else if err != nil {
+				return err
+			}
+			defer func() { _ = f.Close() }() // it was only locked
+			if err := lock(ctx, f); err != nil {
+				return &os.PathError{Op: "lock", Path: f.Name(), Err: err}
+			}
+		}
+		return fn()
+	})
+}
+
+func lock(ctx context.Context, f *os.File) error {
+	for {
+		if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
+			return err
+		} else if err := wait.Sleep(ctx, lockRetry); err != nil {
+			return err
+		}
+	}
+}
+
+// Repair needs a survey from inside WhileLocked, and a rebuild must follow it there.
+// Lost reports that the map lists messages whose text is nowhere.
+func (v *Survey) Repair(ctx context.Context) (lost bool, _ error) {
+	present := map[string]bool{} // in an earlier run's files, for example
+	for _, f := range v.usable {
+		if f != nil && len(v.places[f.id]) == 0 {
+			for _, r := range f.Records {
+				present[r.GUID()] = true
+			}
+		}
+	}
+	err := v.Mount.Target.Change(ctx, v.Path, func(dir mailmerge.Dir) error {
+		for _, f := range v.damaged {
+			if err := dir.Rename(ctx, f.name, dboxfile.BrokenName(f.name, uint64(f.attr.Ino))); err != nil {
+				return err
+			}
+		}
+		next := v.highestID() + idGap
+		for i, id := range v.unusable() {
+			records, complete := v.listedIn(id)
+			lost, records = lost || !complete, slices.DeleteFunc(records, func(r dboxfile.Record) bool { return present[r.GUID()] })
+			if len(records) == 0 {
+				continue
+			}
+			if err := v.create(ctx, dir, nameOf(next+uint32(i)), func(w io.Writer) error { return dboxfile.Write(w, time.Now(), records) }); err != nil {
+				return err
+			}
+		}
+		if lost && len(v.Doubtful()) == 0 {
+			if err := v.markLoss(ctx, dir); err != nil {
+				return err
+			}
+		}
+		return dir.Sync(ctx)
+	})
+	return lost, err
+}
+
+func (v *Survey) markLoss(ctx context.Context, dir mailmerge.Dir) error {
+	if err := dir.Remove(ctx, lossMark); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return v.create(ctx, dir, lossMark, func(io.Writer) error { return nil })
+}
+
+func (v *Survey) highestID() (highest uint32) {
+	for _, id := range slices.Concat(slices.Collect(maps.Keys(v.usable)), slices.Collect(maps.Keys(v.remains)), v.unusable()) {
+		highest = max(highest, id)
+	}
+	return highest
+}
+
+// listedIn returns the best text of each message that the map has in an unusable file.
+func (v *Survey) listedIn(id uint32) (records []dboxfile.Record, complete bool) {
+	taken, complete := map[string]bool{}, true
+	for _, p := range v.places[id] {
+		if !p.Used {
+			continue
+		}
+		r, found := v.recordOf(p, taken)
+		if !found {
+			complete = false
+			continue
+		}
+		if versions := v.earlier[id].withGUID(r.GUID()); len(versions) > 0 && v.Shown[r.GUID()] {
+			r = versions[0]
+		}
+		taken[r.GUID()], records = true, append(records, r)
+	}
+	return records, complete
+}
+
+// recordOf finds a record by its place, or by its size if the file's bytes have shifted.
+func (v *Survey) recordOf(p doveadm.Place, taken map[string]bool) (dboxfile.Record, bool) {
+	if earlier := v.earlier[p.File]; earlier != nil {
+		if r, found := earlier.at(p); found && v.Shown[r.GUID()] {
+			return r, true
+		}
+	}
+	for _, f := range v.remains[p.File] {
+		if r, found := f.at(p); found {
+			return r, true
+		}
+	}
+	for _, f := range v.remains[p.File] {
+		for _, r := range f.Records {
+			if r.Size == p.Size && !taken[r.GUID()] && v.isNewer(f, r) {
+				return r, true
+			}
+		}
+	}
+	return dboxfile.Record{}, false
+}
+
+// create gives a new file the owner and the rights of the directory.
+func (v *Survey) create(ctx context.Context, dir mailmerge.Dir, name string, write func(io.Writer) error) error {
+	like, err := onmount.Lstat(v.Path)
+	if err != nil {
+		return err
+	}
+	now := time.Now().UnixNano()
+	out, err := dir.Stage(ctx, name, objstore.Attr{Mode: objstore.ModeRegular | like.Mode&0o666, Uid: like.Uid, Gid: like.Gid, Atime: now, Mtime: now})
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	if err := write(&appender{write: func(p []byte, offset uint64) error { return out.Write(ctx, p, offset) }}); err != nil {
+		return err
+	} else if err := out.Finish(ctx); err != nil {
+		return err
+	}
+	return out.Link(ctx)
+}
+
+// appender implements io.Writer.
+type appender struct {
+	write  func(p []byte, offset uint64) error
+	offset uint64
+}
+
+func (a *appender) Write(p []byte) (int, error) {
+	if err := a.write(p, a.offset); err != nil {
+		return 0, err
+	}
+	a.offset += uint64(len(p))
+	return len(p), nil
+}

@@ -1,0 +1,136 @@
+package e2e
+
+import (
+	"errors"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/emersion/go-imap/v2/imapclient"
+	"golang.org/x/sys/unix"
+
+	"pillarbox/test/harness"
+)
+
+// dboxDamage is a script's work on an account whose message "fresh" has arrived after the backup, and whose older mail was attacked.
+type dboxDamage struct {
+	// script runs in the directory of that message. It has the functions resync, with which Dovecot
+	// meets the damage first, and doveadm, and the variable old, the size of m.1 in the backup.
+	script string
+	lost   string // the output of the first rollback, if "fresh" cannot return
+	rotate bool   // "fresh" is in m.2
+}
+
+const (
+	namedByUID  = "mailboxes/INBOX, UID 9"
+	namedByFile = "no earlier copy of any newer mail in the damaged or missing"
+)
+
+func TestRollbackOfDamagedMdbox(t *testing.T) {
+	rollBackDamaged(t, "mdbox", map[string]dboxDamage{
+		"whole":             {script: "echo pay us >m.1", lost: namedByUID},
+		"whole and noticed": {script: "echo pay us >m.1; resync", lost: namedByFile},
+		"start":             {script: "printf %0900d 0 | dd of=m.1 conv=notrunc"},
+		"deleted":           {script: "rm m.1"},
+	})
+}
+
+func TestRollbackOfEachMdboxDamage(t *testing.T) {
+	harness.Long(t)
+	rollBackDamaged(t, "mdbox", map[string]dboxDamage{
+		"with the indexes":     {script: "for f in * ../mailboxes/*/dbox-Mails/*; do echo pay us >$f; done", lost: namedByFile},
+		"ransomware":           {script: "echo pay us >m.1; mv m.1 m.1.locked", lost: namedByUID},
+		"encrypted copy":       {script: "rev m.1 >m.1.locked; rm m.1"},
+		"renamed":              {script: "mv m.1 m.1.locked"},
+		"renamed and noticed":  {script: "mv m.1 m.1.locked; resync"},
+		"moved":                {script: "mv m.1 ../../secret"},
+		"shifted":              {script: "tail -c +9 m.1 >rest; cat rest >m.1; rm rest"},
+		"old text":             {script: "sed -i 's/text of Work1/pay us Work1!/' m.1"},
+		"newer part":           {script: "printf %040d 0 | dd of=m.1 bs=1 seek=$old conv=notrunc", lost: namedByUID},
+		"older copy":           {script: "truncate -s $old m.1", lost: namedByUID},
+		"newer file":           {script: "echo pay us >m.2", lost: namedByUID, rotate: true},
+		"newer file deleted":   {script: "rm m.2", rotate: true},
+		"deleted and noticed":  {script: "rm m.1; resync"},
+		"deleted for good":     {script: `rm m.2; pillarbox trash purge --yes "$home"`, lost: namedByUID, rotate: true},
+		"expunged and purged":  {script: "doveadm expunge mailbox INBOX subject fresh; doveadm purge"},
+		"purged":               {script: "doveadm purge"},
+		"the storage":          {script: "cd ..; rm -r storage"},
+		"the whole mdbox":      {script: "cd ../..; rm -r mdbox"},
+		"an interrupted start": {script: "mv m.1 m.1.7.broken; cp -p m.1.7.broken m.1001"},
+	})
+}
+
+func TestRollbackOfDamagedSdbox(t *testing.T) {
+	const named = "no earlier copy of the overwritten"
+	rollBackDamaged(t, "sdbox", map[string]dboxDamage{
+		"old text":   {script: "sed -i 's/text of INBOX6/pay us INBOX6!/' u.7"},
+		"same time":  {script: "cp -p u.7 was; printf X | dd of=u.7 bs=1 seek=60 conv=notrunc; touch -m -r was u.7; rm was"},
+		"newer":      {script: "doveadm fetch guid all; echo pay us >u.9", lost: named},
+		"ransomware": {script: "echo pay us >u.9; mv u.9 u.9.locked; resync", lost: named},
+	})
+}
+
+func rollBackDamaged(t *testing.T, format string, cases map[string]dboxDamage) {
+	s := newBackedUpSiteWithTrash(t)
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) { s.rollsBackDamage(t, format, c) })
+	}
+}
+
+func (s backedUpSite) rollsBackDamage(t *testing.T, format string, c dboxDamage) {
+	u := newLayoutUser(t, s.site, "mail_location = "+format+":~/"+format)
+	view := func() accountView {
+		v, err := viewAccount(t.Context(), u.dovecot, u.name)
+		ok(t, "reading the account", err)
+		return v
+	}
+	ok(t, "filling", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return fillForRollback(c, 8) }))
+	before, dir := view(), u.home+"/sdbox/mailboxes/INBOX/dbox-Mails"
+	if format == "mdbox" {
+		dir = u.home + "/mdbox/storage"
+	}
+	s.backUp(t)
+	args := s.command("rollback", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
+	old, _ := os.ReadFile(dir + "/m.1")
+	if c.rotate { // Dovecot skips a locked file
+		lockFile(t, dir+"/m.1", func() {
+			ok(t, "new mail", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return appendMessage(c, note("fresh")) }))
+		})
+	}
+	ok(t, "attacking", u.dovecot.session(t.Context(), u.name, nil, func(client *imapclient.Client) error {
+		if c.rotate {
+			return attack(client)
+		}
+		return errors.Join(attack(client), appendMessage(client, note("fresh")))
+	}))
+	const prelude = `cd "$1"; old=$2 conf=$3 user=$4 home=$5 program=$6
+		doveadm() { name=$1; shift; command doveadm -c "$conf" "$name" -u "$user" "$@"; }
+		resync() { doveadm force-resync INBOX; }
+		pillarbox() { "$program" "$@"; }
+	`
+	must(t, 0, "sh", "-ec", prelude+c.script, "sh", dir, strconv.Itoa(len(old)), u.conf, u.name, u.home, harness.Binary(t))
+
+	arrived, again := []string{"fresh"}, "messages returned: 0, moved back: 0, flags reverted: 0"
+	if c.lost != "" {
+		arrived = nil
+	} else {
+		harness.Run(t, append(args, "--dry-run")...)
+	}
+	wantOutput(t, c.lost != "", c.lost, append(args, "--yes")...)
+	wantOutput(t, c.lost != "", again, append(args, "--yes")...)
+	view().wantRolledBack(t, u.name, before, accountView{}, arrived...)
+	if format == "mdbox" { // neither may find anything to mend
+		u.doveadm(t, "purge", "-u", u.name)
+		u.doveadm(t, "force-resync", "-u", u.name, "INBOX")
+		view().wantRolledBack(t, u.name, before, accountView{}, arrived...)
+	}
+}
+
+func lockFile(t *testing.T, path string, fn func()) {
+	f, err := os.Open(path)
+	ok(t, "opening", err)
+	ok(t, "locking", unix.Flock(int(f.Fd()), unix.LOCK_EX))
+	fn()
+	ok(t, "closing", f.Close())
+}
