@@ -22,13 +22,21 @@ func Creation(parent objstore.Ino, name string, like objstore.Attr) objstore.Cre
 }
 
 func (d dir) Mkdir(ctx context.Context, name string, like objstore.Attr) error {
+	_, err := d.MkdirWith(ctx, name, like, func(mailmerge.Inode) error { return nil })
+	return err
+}
+
+func (d dir) MkdirWith(ctx context.Context, name string, like objstore.Attr, prepare func(mailmerge.Inode) error) (made bool, _ error) {
 	if _, err := d.FS.Lookup(ctx, d.ino, name); !objstore.Gone(err) {
-		return err
+		return false, err
 	}
-	if _, err := d.FS.Make(ctx, Creation(d.ino, name, like)); !errors.Is(err, objstore.Exist) {
-		return portable(err)
+	a, err := d.FS.Make(ctx, Creation(d.ino, name, like))
+	if errors.Is(err, objstore.Exist) {
+		return false, nil
+	} else if err != nil {
+		return false, portable(err)
 	}
-	return nil
+	return true, prepare(inode{d.FS, a.Ino})
 }
 
 func (d dir) Symlink(ctx context.Context, name, target string, like objstore.Attr) error {
@@ -43,7 +51,7 @@ func (d dir) Stage(ctx context.Context, name string, like objstore.Attr) (mailme
 	if err != nil {
 		return nil, portable(err)
 	}
-	return &newFile{d, h, name, like}, nil
+	return &newFile{inode{d.FS, h.Ino()}, d, h, name, like}, nil
 }
 
 func (d dir) Rename(ctx context.Context, from, to string) error {
@@ -54,19 +62,29 @@ func (d dir) Remove(ctx context.Context, name string) error {
 	return portable(d.FS.Remove(ctx, objstore.Remove{Parent: d.ino, Name: name}))
 }
 
+func (d dir) Rmdir(ctx context.Context, name string) error {
+	return portable(d.FS.Remove(ctx, objstore.Remove{Parent: d.ino, Name: name, Dir: true}))
+}
+
 func (d dir) Sync(ctx context.Context) error { return d.FS.SyncDir(ctx, d.ino, d.losses) }
 
+type inode struct {
+	fs  *cachefs.FS
+	ino objstore.Ino
+}
+
+func (i inode) Ino() (objstore.Ino, error) { return i.ino, nil }
+
+func (i inode) SetXattr(ctx context.Context, name string, value []byte) error {
+	return i.fs.SetXattr(ctx, objstore.SetXattr{Ino: i.ino, Name: name, Value: value})
+}
+
 type newFile struct {
+	inode
 	dir  dir
 	h    *cachefs.Handle
 	name string
 	like objstore.Attr
-}
-
-func (f *newFile) Ino() (objstore.Ino, error) { return f.h.Ino(), nil }
-
-func (f *newFile) SetXattr(ctx context.Context, name string, value []byte) error {
-	return f.dir.FS.SetXattr(ctx, objstore.SetXattr{Ino: f.h.Ino(), Name: name, Value: value})
 }
 
 func (f *newFile) Write(ctx context.Context, data []byte, off uint64) error {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/host/reach"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/objstore"
 )
@@ -49,7 +50,7 @@ func (t Target) lookup(ctx context.Context, file string) (a objstore.Attr, err e
 // Stat implements mailmerge.Target.
 func (t Target) Stat(ctx context.Context, file string) (*objstore.Attr, error) {
 	a, err := t.lookup(ctx, file)
-	if objstore.Gone(err) {
+	if objstore.Gone(err) || errors.Is(err, objstore.NotDir) {
 		return nil, nil
 	}
 	return &a, err
@@ -135,3 +136,11 @@ func (t Target) Change(ctx context.Context, path string, fn func(mailmerge.Dir) 
 	}
 	return fn(dir{t, a.Ino, t.FS.OpenDir(a.Ino)})
 }
+
+// Reach implements merge.Store.
+func (t Target) Reach(ctx context.Context, dir string) (reach.Path, error) {
+	return reach.InStore(ctx, t.FS, dir)
+}
+
+// IsUnfinished implements merge.Store. Mkdir takes only one step.
+func (Target) IsUnfinished(string, objstore.Attr) bool { return false }

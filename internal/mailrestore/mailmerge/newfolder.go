@@ -12,16 +12,10 @@ import (
 	"pillarbox/objstore"
 )
 
-// Template describes a folder that Folder.Create may have to create.
-type Template struct {
-	Part   objstore.Attr // of cur, new and tmp; the zero value takes the owner and mode of the folder's directory
-	Inbox  bool          // it is the top of its Maildir, even if its name begins with a dot
-	Rights []File        // its maildir.RightsFiles
-}
-
-// Create makes the folder unless it exists, and the directories between it and an existing one.
+// Create makes a new folder unless it exists, and the directories between it and an existing one.
+// Inbox means that it is the top of its Maildir, even if its name begins with a dot.
 // It creates cur last, because Dovecot then takes the folder to be complete.
-func (f *Folder) Create(ctx context.Context, like Template) error {
+func (f *Folder) Create(ctx context.Context, inbox bool) error {
 	cur, err := f.to.Stat(ctx, f.file("cur"))
 	if err != nil {
 		return err
@@ -30,18 +24,13 @@ func (f *Folder) Create(ctx context.Context, like Template) error {
 	if err != nil {
 		return err
 	}
-	if cur == nil {
-		if err := CopyRights(ctx, f.to, f.path, like.Rights); err != nil {
-			return err
-		}
-	}
 	return f.to.Change(ctx, f.path, func(d Dir) (err error) {
-		if cur == nil && !like.Inbox && strings.HasPrefix(path.Base(f.path), ".") { // Maildir++
+		if cur == nil && !inbox && strings.HasPrefix(path.Base(f.path), ".") { // Maildir++
 			err = ignoring(fs.ErrExist, WriteFile(ctx, d, maildir.FolderMarkerFile, "", FileAttrIn(dir)))
 		}
 		for _, part := range maildir.Parts {
 			if err == nil {
-				err = d.Mkdir(ctx, part, cmp.Or(like.Part, dir))
+				err = d.Mkdir(ctx, part, dir)
 			}
 		}
 		return err

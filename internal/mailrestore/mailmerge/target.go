@@ -19,7 +19,7 @@ type Target interface {
 	Root() string
 	// Stat returns nil if the file is missing.
 	Stat(ctx context.Context, path string) (*objstore.Attr, error)
-	// List returns at least the names and types of a directory's entries.
+	// List returns at least the names, inode numbers and types of a directory's entries.
 	List(ctx context.Context, dir string) ([]objstore.DirEntry, error)
 	// Read returns up to limit bytes of a regular file, or "" if it is missing.
 	Read(ctx context.Context, path string, limit int64) (string, error)
@@ -36,12 +36,15 @@ type Target interface {
 type Dir interface {
 	// Mkdir creates a directory with the owner and mode of another, unless the name exists.
 	Mkdir(ctx context.Context, name string, like objstore.Attr) error
+	// MkdirWith is Mkdir, and calls prepare for the new directory.
+	MkdirWith(ctx context.Context, name string, like objstore.Attr, prepare func(Inode) error) (made bool, _ error)
 	Symlink(ctx context.Context, name, target string, like objstore.Attr) error
 	// Stage creates a file that gets its name later.
 	Stage(ctx context.Context, name string, like objstore.Attr) (NewFile, error)
 	// Rename replaces a file.
 	Rename(ctx context.Context, from, to string) error
 	Remove(ctx context.Context, name string) error
+	Rmdir(ctx context.Context, name string) error
 	// Sync makes the directory's changes durable. It fails if one was lost since the directory was opened.
 	Sync(ctx context.Context) error
 }
@@ -89,6 +92,11 @@ func Remove(ctx context.Context, to Target, file string) error {
 		return fmt.Errorf("remove %q: %w", file, err)
 	}
 	return nil
+}
+
+// SyncDir makes the changes of a directory durable.
+func SyncDir(ctx context.Context, to Target, path string) error {
+	return to.Change(ctx, path, func(dir Dir) error { return dir.Sync(ctx) })
 }
 
 // replace writes a file under a temporary name in its directory, and renames it.

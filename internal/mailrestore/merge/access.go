@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 
 	"pillarbox/internal/host/mountpoint"
-	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/objstore"
 )
@@ -19,7 +18,7 @@ func excludes(dir objstore.Attr, uid uint32) bool {
 // checkAccess refuses mail for a directory that its reader cannot enter.
 func (p *Plan) checkAccess(ctx context.Context) error {
 	reader, known := systemUser(ctx, p.user)
-	if top := p.Tree.Top; known && top.Removed() && !Exists(p.Account, ".") {
+	if top := p.Tree.Top; known && top.Removed() && !p.exists(ctx, p.Account, ".") {
 		return checkEarlierOwner(top.Attr, reader)
 	}
 	seen := map[string]bool{}
@@ -29,8 +28,8 @@ func (p *Plan) checkAccess(ctx context.Context) error {
 		}
 		for dir := j.dir; !seen[dir] && mountpoint.Within(dir, p.Account); dir = filepath.Dir(dir) {
 			seen[dir] = true
-			a, err := onmount.Lstat(dir)
-			if err == nil && excludes(a, reader) && p.closed[dir] == nil && !onmount.IsUnfinished(dir, j.Attr) {
+			a, err := p.Store.Stat(ctx, dir)
+			if err == nil && a != nil && excludes(*a, reader) && p.closed[dir] == nil && !p.Store.IsUnfinished(dir, j.Attr) {
 				return fmt.Errorf("%q belongs to user ID %d, so user ID %d could not read the mail; "+
 					"if another restore was interrupted, repeat that one; otherwise correct the owner", dir, a.Uid, reader)
 			}

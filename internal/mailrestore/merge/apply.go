@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -22,7 +21,7 @@ func (p *Plan) apply(ctx context.Context) error {
 	if err := p.applyMdboxFolders(ctx); err != nil {
 		return err
 	}
-	dirs := p.newDirs()
+	dirs := p.newDirs(ctx)
 	for _, d := range dirs {
 		d.missing = true
 	}
@@ -56,7 +55,7 @@ func (p *Plan) apply(ctx context.Context) error {
 	}
 	for _, d := range dirs {
 		if len(d.Rights) > 0 {
-			err = errors.Join(err, mailmerge.ResetRightsList(ctx, p.Target, d.Path))
+			err = errors.Join(err, mailmerge.ResetRightsList(ctx, p.Store, d.Path))
 		}
 	}
 	return err
@@ -179,12 +178,13 @@ func (p *Plan) runBatch(ctx context.Context, batch []*job) error {
 			if j.replaces != nil {
 				it.Replaced = j.replaces.Path
 			}
+			it.LostKeywords = j.lostKeywords
 			p.Result.Restored = append(p.Result.Restored, it)
 			p.origin.Returned(j.File)
 		case unix.EEXIST: // a wrapped EEXIST is about another name
 			p.Result.Existing = append(p.Result.Existing, it)
 		default:
-			it.Error = j.err.Error()
+			it.Error, it.Cause = j.err.Error(), j.err
 			p.Result.Failed = append(p.Result.Failed, it)
 		}
 	}
@@ -197,7 +197,7 @@ func (p *Plan) runBatch(ctx context.Context, batch []*job) error {
 	}
 	failed := stopped
 	for dir := range unsynced {
-		failed = errors.Join(failed, p.Target.InDir(dir, (*os.File).Sync))
+		failed = errors.Join(failed, mailmerge.SyncDir(ctx, p.Store, dir))
 	}
 	return failed
 }

@@ -39,7 +39,10 @@ func (p *Plan) check(ctx context.Context) error {
 	if err := p.checkRights(ctx); err != nil {
 		return err
 	}
-	if p.readSources(ctx); p.user == nil {
+	if p.DryRun || !p.Tree.Salvage {
+		p.readSources(ctx)
+	}
+	if p.user == nil {
 		return nil
 	}
 	if err := p.checkKeys(ctx); err != nil {

@@ -15,7 +15,7 @@ import (
 func (m *Mount) CopyFile(ctx context.Context, f *File, dir, name string) error {
 	copied := f.Offer()
 	copied.Name = name
-	err := m.Target.Change(ctx, dir, func(d mailmerge.Dir) error { return copied.CopyInto(ctx, d) })
+	err := m.Store.Change(ctx, dir, func(d mailmerge.Dir) error { return copied.CopyInto(ctx, d) })
 	if errors.Is(err, fs.ErrExist) {
 		return unix.EEXIST
 	}
@@ -24,7 +24,7 @@ func (m *Mount) CopyFile(ctx context.Context, f *File, dir, name string) error {
 
 // writeMark creates a file that only root can read.
 func (m *Mount) writeMark(ctx context.Context, dir, name, text string, mtime int64) error {
-	return m.Target.Change(ctx, dir, func(d mailmerge.Dir) error {
+	return m.Store.Change(ctx, dir, func(d mailmerge.Dir) error {
 		return mailmerge.WriteFile(ctx, d, name, text, objstore.Attr{Mode: 0o600, Mtime: mtime})
 	})
 }

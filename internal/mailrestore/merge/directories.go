@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -13,7 +12,6 @@ import (
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
-	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/objstore"
 )
 
@@ -40,7 +38,7 @@ func (r *Restore) ensure(ctx context.Context, d *Dir) error {
 
 func (r *Restore) create(ctx context.Context, d *Dir) error {
 	if r.DryRun {
-		if _, err := InodeOf(d.Path); onmount.IsMissing(err) {
+		if !r.exists(ctx, d.Path, ".") {
 			if r.claim(d.Path, ".") {
 				r.Result.Directories++
 			}
@@ -52,7 +50,7 @@ func (r *Restore) create(ctx context.Context, d *Dir) error {
 		if filepath.Dir(d.Path) == d.Parent.Path {
 			return nil
 		}
-		_, err := mailmerge.MakeDirs(ctx, r.Target, d.Path) // in lost+found
+		_, err := mailmerge.MakeDirs(ctx, r.Store, d.Path) // in lost+found
 		return err
 	}
 	made, err := r.makeRemoved(ctx, d)
@@ -60,9 +58,7 @@ func (r *Restore) create(ctx context.Context, d *Dir) error {
 		err = r.checkEncryption(ctx, d.Attr.Ino.Volume(), d.Path)
 	}
 	if made && errors.Is(err, mailmerge.ErrNotEncrypted) {
-		return errors.Join(err, r.Target.InDir(d.Parent.Path, func(dir *os.File) error {
-			return unix.Unlinkat(int(dir.Fd()), filepath.Base(d.Path), unix.AT_REMOVEDIR)
-		}))
+		return errors.Join(err, r.Store.Change(ctx, d.Parent.Path, func(dir mailmerge.Dir) error { return dir.Rmdir(ctx, filepath.Base(d.Path)) }))
 	}
 	if made {
 		r.Result.Directories++
@@ -78,7 +74,7 @@ func (r *Restore) create(ctx context.Context, d *Dir) error {
 		err = r.ensureParts(ctx, d)
 	}
 	if err == nil && made { // before its entry leaves the trash
-		err = errors.Join(r.Target.InDir(d.Path, (*os.File).Sync), r.Target.InDir(d.Parent.Path, (*os.File).Sync))
+		err = errors.Join(mailmerge.SyncDir(ctx, r.Store, d.Path), mailmerge.SyncDir(ctx, r.Store, d.Parent.Path))
 	}
 	return err
 }
@@ -88,8 +84,8 @@ func (r *Restore) makeRemoved(ctx context.Context, d *Dir) (made bool, _ error) 
 	if r.closed[d.Path] != nil {
 		return r.makeClosed(ctx, d)
 	}
-	err := r.Target.InDir(d.Parent.Path, func(parent *os.File) (err error) {
-		made, err = onmount.Dir{File: parent}.MkdirWith(filepath.Base(d.Path), d.Attr, func(dir onmount.Inode) error {
+	err := r.Store.Change(ctx, d.Parent.Path, func(parent mailmerge.Dir) (err error) {
+		made, err = parent.MkdirWith(ctx, filepath.Base(d.Path), d.Attr, func(dir mailmerge.Inode) error {
 			return cmp.Or(r.copyXattrs(ctx, d, dir), r.continueAccount(ctx, d))
 		})
 		return err
@@ -97,7 +93,7 @@ func (r *Restore) makeRemoved(ctx context.Context, d *Dir) (made bool, _ error) 
 	return made, err
 }
 
-func (r *Restore) copyXattrs(ctx context.Context, d *Dir, to onmount.Inode) error {
+func (r *Restore) copyXattrs(ctx context.Context, d *Dir, to mailmerge.Inode) error {
 	if !d.Attr.HasXattr {
 		return nil
 	}
@@ -146,9 +142,9 @@ func (r *Restore) checkEncryption(ctx context.Context, from objstore.VolumeID, d
 
 // CheckEncrypted is mailmerge.CheckEncryption for a live directory.
 func (m *Mount) CheckEncrypted(ctx context.Context, from mailmerge.Source, vol objstore.VolumeID, dir string) error {
-	ino, err := InodeOf(dir)
-	if err != nil {
-		return err
+	a, err := m.Store.Stat(ctx, dir)
+	if err != nil || a == nil {
+		return cmp.Or(err, fmt.Errorf("%q: %w", dir, unix.ENOENT))
 	}
-	return mailmerge.CheckEncryption(ctx, from, vol, m.Contents, ino.Volume())
+	return mailmerge.CheckEncryption(ctx, from, vol, m.Contents, a.Ino.Volume())
 }

@@ -40,7 +40,7 @@ func (p *Plan) RestoreHome(ctx context.Context, h HomeSettings) error {
 		if p.DryRun {
 			break
 		}
-		if err := names.AddTo(ctx, p.Target, path, p.separatorIn(filepath.Dir(path))); err != nil {
+		if err := names.AddTo(ctx, p.Target, path, p.separatorIn(ctx, filepath.Dir(path))); err != nil {
 			return fmt.Errorf("restore the subscriptions: %w", err)
 		}
 	}

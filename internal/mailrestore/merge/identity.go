@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/host/mountpoint"
@@ -75,13 +74,13 @@ func (r *Restore) continueAccount(ctx context.Context, d *Dir) error {
 func (m *Mount) SuccessorOf(ctx context.Context, earlier mailmerge.Owner, dir string) string {
 	siblings, listed := m.successors[dir]
 	if !listed {
-		entries, _ := subdirectories(dir) // it may be missing
+		entries, _ := m.Store.List(ctx, dir) // it may be missing
 		var mu sync.Mutex
-		mailmerge.InParallel(entries, func(e fuse.DirEntry) {
-			if top := objstore.Ino(e.Ino); top.IsVolumeRoot() {
+		mailmerge.InParallel(entries, func(e objstore.DirEntry) {
+			if e.Ino.IsVolumeRoot() {
 				limited, cancel := context.WithTimeout(ctx, siblingTimeout)
 				defer cancel()
-				o, _ := m.OwnerOf(limited, filepath.Join(dir, e.Name), top) // an unavailable account must not stop the others
+				o, _ := m.OwnerOf(limited, filepath.Join(dir, e.Name), e.Ino) // an unavailable account must not stop the others
 				mu.Lock()
 				defer mu.Unlock()
 				if len(o.Former) > 0 {

@@ -22,6 +22,9 @@ type Item struct {
 
 	Replaced string `json:"replaced,omitempty"` // the path of the changed or unreadable copy that a restore has removed
 
+	Cause        error `json:"-"` // of Error, if a copy or a directory has failed
+	LostKeywords bool  `json:"-"` // see Tree.Salvage
+
 	file *File
 }
 
@@ -33,6 +36,9 @@ func (f *File) Item() Item {
 	}
 	return it
 }
+
+// File returns nil for the failure of a directory or an account.
+func (it Item) File() *File { return it.file }
 
 // Ino returns the inode that the file had in its source.
 func (it Item) Ino() objstore.Ino { return it.file.Ino }

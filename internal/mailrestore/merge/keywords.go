@@ -36,8 +36,8 @@ func keywordSourceOf(message *File) keywordSource {
 }
 
 func (r *Restore) keywordsOf(ctx context.Context, s keywordSource) (k maildir.Keywords, err error) {
-	if s.deleted == nil && !s.folder.Removed() {
-		k, err = mailmerge.ReadKeywords(ctx, r.Target, s.folder.Path)
+	if s.deleted == nil && !s.folder.Removed() && !r.offered.Salvage {
+		k, err = mailmerge.ReadKeywords(ctx, r.Store, s.folder.Path)
 	}
 	if s.deleted == nil && err == nil && k == (maildir.Keywords{}) && len(s.folder.Keywords) > 0 {
 		s.deleted = s.folder.Keywords[0]
@@ -50,26 +50,35 @@ func (r *Restore) keywordsOf(ctx context.Context, s keywordSource) (k maildir.Ke
 
 // renameKeywords translates a message's keyword letters, which are valid only in its old folder.
 func (r *Restore) renameKeywords(ctx context.Context, j *job) (err error) {
-	source, name := j.Folder(), mailmerge.ParseName(j.name)
-	sameLetters := !source.Removed() && source.Path == j.to.Path && len(source.Keywords) == 0
-	if sameLetters || r.DryRun || !name.HasKeywords() {
+	source, name, salvage := j.Folder(), mailmerge.ParseName(j.name), r.offered.Salvage
+	sameLetters := !salvage && !source.Removed() && source.Path == j.to.Path && len(source.Keywords) == 0
+	if sameLetters || !name.HasKeywords() {
 		return nil
 	}
 	from := keywordSourceOf(j.File)
 	names, known := j.to.sources[from]
 	if !known {
-		if names, err = r.keywordsOf(ctx, from); err != nil {
+		if names, err = r.keywordsOf(ctx, from); salvage && mailmerge.IsDamaged(err) {
+			names = maildir.Keywords{}
+		} else if err != nil {
 			return fmt.Errorf("read the keywords of %s: %w", source.Path, err)
 		}
 		j.to.sources[from] = names
 	}
-	if name.WithoutUnnamed(names) != name && (r.To.IsSet() || mountpoint.Within(r.Path, source.Path)) {
+	if named := name.WithoutUnnamed(names); named != name && salvage { // the live folder may use those letters differently
+		name, j.lostKeywords = named, true
+	} else if named != name && (r.To.IsSet() || mountpoint.Within(r.Path, source.Path)) {
 		r.Note(noteKeywords)
 	}
-	if name.Flags, err = j.to.TranslateKeywords(ctx, name.Flags, names); err == nil {
-		j.name = name.String()
-	} else if errors.Is(err, mailmerge.ErrTooManyKeywords) {
-		err = fmt.Errorf("%w; restore to a new folder with --to", err)
+	name.Flags, err = j.to.TranslateKeywords(ctx, name.Flags, names)
+	switch tooMany := errors.Is(err, mailmerge.ErrTooManyKeywords); {
+	case salvage && (tooMany || mailmerge.IsDamaged(err)):
+		j.lostKeywords = true
+	case tooMany:
+		return fmt.Errorf("%w; restore to a new folder with --to", err)
+	case err != nil:
+		return err
 	}
-	return err
+	j.name = name.String()
+	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -224,7 +223,7 @@ func (r *Restore) FolderFor(ctx context.Context, source *Dir) (*folder, error) {
 	}
 	var levels []string
 	to, parent := &folder{}, source.Path
-	switch to.top, to.public = r.namespaceOf(source); {
+	switch to.top, to.public = r.namespaceOf(ctx, source); {
 	case r.To.path != "":
 		parent, levels = filepath.Dir(r.To.path), []string{filepath.Base(r.To.path)}
 		to.public = to.public && mountpoint.Within(r.To.path, to.top.Path)
@@ -233,7 +232,7 @@ func (r *Restore) FolderFor(ctx context.Context, source *Dir) (*folder, error) {
 		return nil, errors.New("its namespace has no INBOX; give --to another name, or the absolute path of a folder")
 	case r.To.name == ".":
 		parent = to.top.Path
-	case r.nestsFolders(to.top):
+	case r.nestsFolders(ctx, to.top):
 		parent, levels = to.top.Path, r.To.levels()
 	default:
 		parent, levels = to.top.Path, []string{r.To.name}
@@ -250,7 +249,7 @@ func (r *Restore) FolderFor(ctx context.Context, source *Dir) (*folder, error) {
 // folderAt returns the folder that has the path of a new one. It lists the messages on the first call.
 func (r *Restore) folderAt(ctx context.Context, to *folder) *folder {
 	if r.folders[to.Path] == nil {
-		to.Folder, to.planned, to.sources = mailmerge.NewFolder(r.Target, to.Path, r.DryRun), map[string]bool{}, map[keywordSource]maildir.Keywords{}
+		to.Folder, to.planned, to.sources = mailmerge.NewFolder(r.Store, to.Path, r.DryRun), map[string]bool{}, map[keywordSource]maildir.Keywords{}
 		to.wasEmpty, to.err = to.IsEmpty(ctx)
 		r.folders[to.Path] = to
 	}
@@ -265,24 +264,24 @@ func (r *Restore) createFolder(ctx context.Context, to *folder) (err error) {
 	if err != nil || r.DryRun || to.created {
 		return err
 	}
-	err = to.Create(ctx, mailmerge.Template{Inbox: to.Path == to.top.Path})
+	err = to.Create(ctx, to.Path == to.top.Path)
 	to.created = err == nil
 	return err
 }
 
 // namespaceOf returns the top of a folder's namespace. A public one has no inbox.
-func (r *Restore) namespaceOf(folder *Dir) (top *Dir, public bool) {
-	top = r.inboxOf(folder)
-	if above := r.publicTopOf(top); above != nil {
+func (r *Restore) namespaceOf(ctx context.Context, folder *Dir) (top *Dir, public bool) {
+	top = r.inboxOf(ctx, folder)
+	if above := r.publicTopOf(ctx, top); above != nil {
 		return above, true
 	}
 	return top, false
 }
 
 // inboxOf returns the top of the Maildir that holds a folder.
-func (r *Restore) inboxOf(folder *Dir) *Dir {
+func (r *Restore) inboxOf(ctx context.Context, folder *Dir) *Dir {
 	for d := folder; d.Parent != nil && d != r.account; d = d.Parent {
-		if d.Parent.IsMaildir() || Exists(d.Parent.Path, "cur") {
+		if d.Parent.IsMaildir() || r.exists(ctx, d.Parent.Path, "cur") {
 			folder = d.Parent
 		}
 	}
@@ -290,16 +289,16 @@ func (r *Restore) inboxOf(folder *Dir) *Dir {
 }
 
 // publicTopOf returns the top of a namespace without an inbox, or nil. No folder lies above the given one.
-func (r *Restore) publicTopOf(folder *Dir) *Dir {
+func (r *Restore) publicTopOf(ctx context.Context, folder *Dir) *Dir {
 	name := filepath.Base(folder.Path)
-	if folder == r.account || mailmerge.IsMaildirName(name) || Exists(folder.Path, maildir.UIDValidityFile) {
+	if folder == r.account || mailmerge.IsMaildirName(name) || r.exists(ctx, folder.Path, maildir.UIDValidityFile) {
 		return nil
 	}
 	if name[0] == '.' && folder.Parent != r.account { // in a home, it may be a hidden Maildir
 		return folder.Parent
 	}
 	for d := folder; d.Parent != nil && d != r.account; d = d.Parent {
-		if Exists(d.Parent.Path, maildir.UIDValidityFile) {
+		if r.exists(ctx, d.Parent.Path, maildir.UIDValidityFile) {
 			return d.Parent
 		}
 	}
@@ -307,15 +306,15 @@ func (r *Restore) publicTopOf(folder *Dir) *Dir {
 }
 
 // nestsFolders reports whether a Maildir has Dovecot's LAYOUT=fs: its folders' names begin with no dot.
-func (r *Restore) nestsFolders(top *Dir) bool {
+func (r *Restore) nestsFolders(ctx context.Context, top *Dir) bool {
 	if nests, known := r.nested[top.Path]; known {
 		return nests
 	}
 	plain := map[bool]int{}
-	entries, _ := os.ReadDir(top.Path) // a dry run has not created it
+	entries, _ := r.Store.List(ctx, top.Path) // a dry run has not created it
 	for _, e := range entries {
-		if e.IsDir() && Exists(top.Path, e.Name()+"/cur") {
-			plain[e.Name()[0] != '.']++
+		if e.Type == objstore.ModeDir && r.exists(ctx, top.Path, e.Name+"/cur") {
+			plain[e.Name[0] != '.']++
 		}
 	}
 	for _, d := range top.Children {

@@ -1,32 +1,43 @@
 package merge
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"os"
+	"io/fs"
 	"path/filepath"
 	"strings"
 	"time"
 
-	fusedir "github.com/hanwen/go-fuse/v2/fs"
-	"github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
-
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
+	"pillarbox/internal/host/reach"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/internal/ops/audit"
 	"pillarbox/objstore"
 )
 
-// Mount is a path on a mount. The path need not exist.
+// Store is the live store as the planner reads and changes it, through a mount or without one.
+type Store interface {
+	mailmerge.Target
+	// Reach returns the rights of an existing directory, and of those above it.
+	Reach(ctx context.Context, dir string) (reach.Path, error)
+	// IsUnfinished reports whether Mkdir was killed before it gave a directory its owner.
+	IsUnfinished(dir string, like objstore.Attr) bool
+}
+
+// Mount is a path in a live store. The path need not exist.
 type Mount struct {
 	Path string // absolute, without symbolic links
 
-	Source   Source
+	Store    Store
 	Contents mailmerge.Source // its files, in the trash or not
-	Target   *onmount.Target
+
+	// These need a real mount. Without them, only Plan.Apply works, for the Maildir files of a Tree with Salvage.
+	Source Source
+	Target *onmount.Target
 
 	successors map[string][]mailmerge.Owner // by directory; see SuccessorOf
 }
@@ -34,7 +45,7 @@ type Mount struct {
 // Open takes a path, the mount point above it, and the process that serves it.
 func Open(path, point string, source Source) (*Mount, error) {
 	to, err := onmount.Open(point)
-	return &Mount{Path: path, Source: source, Contents: &contents{Source: source}, Target: to, successors: map[string][]mailmerge.Owner{}}, err
+	return &Mount{Path: path, Source: source, Contents: &contents{Source: source}, Store: to, Target: to, successors: map[string][]mailmerge.Owner{}}, err
 }
 
 // Close releases the mount.
@@ -64,27 +75,25 @@ func Exists(dir, name string) bool {
 	return err == nil
 }
 
-// subdirectories lists the directories in a directory with their inode numbers, which os.ReadDir omits.
-func subdirectories(path string) (list []fuse.DirEntry, _ error) {
-	dir, errno := fusedir.NewLoopbackDirStream(path)
-	if errno != 0 {
-		return nil, &os.PathError{Op: "open", Path: path, Err: errno}
-	}
-	defer dir.Close()
-	for dir.HasNext() {
-		e, errno := dir.Next()
-		if errno != 0 {
-			return nil, &os.PathError{Op: "list", Path: path, Err: errno}
-		}
-		if e.Mode&unix.S_IFMT == unix.S_IFDIR && e.Name != "." && e.Name != ".." {
-			list = append(list, e)
+// exists is Exists for the Store.
+func (m *Mount) exists(ctx context.Context, dir, name string) bool {
+	a, err := m.Store.Stat(ctx, filepath.Join(dir, name))
+	return err == nil && a != nil
+}
+
+// nearest returns the path and the attributes of a directory, or else of the first one above it that exists.
+func (m *Mount) nearest(ctx context.Context, dir string) (string, objstore.Attr, error) {
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if a, err := m.Store.Stat(ctx, dir); err == nil && a != nil {
+			return dir, *a, nil
 		}
 	}
-	return list, nil
+	a, err := m.Store.Stat(ctx, dir)
+	return dir, *cmp.Or(a, new(objstore.Attr)), err
 }
 
 // Root returns the mount point.
-func (m *Mount) Root() string { return m.Target.Root() }
+func (m *Mount) Root() string { return m.Store.Root() }
 
 // MayHaveDamage reports whether a restore must read the live messages to know that they are intact.
 func (m *Mount) MayHaveDamage(ctx context.Context) bool {
@@ -104,26 +113,29 @@ func (m *Mount) RecordMerge(ctx context.Context, opt RestoreOptions, source []st
 // FindLive adds a directory and those below it in the same volume. In the root volume
 // it adds only those that concern the path, and the tops of accounts.
 func (m *Mount) FindLive(ctx context.Context, d *Dir, vol objstore.VolumeID, live map[objstore.Ino]*Dir) error {
-	a, err := onmount.Lstat(d.Path)
-	if onmount.IsMissing(err) || err == nil && !a.IsDir() || len(d.Path) >= mailmerge.MaxPath { // what was deleted there counts as lost+found
+	if len(d.Path) >= mailmerge.MaxPath { // what was deleted there counts as lost+found
 		return nil
 	}
-	if err != nil {
+	a, err := m.Store.Stat(ctx, d.Path)
+	if err != nil || a == nil || !a.IsDir() {
 		return err
 	}
 	if live[a.Ino] = d; a.Ino.Volume() != vol || a.Nlink == 2 { // 2: no subdirectories
 		return ctx.Err()
 	}
-	var children []fuse.DirEntry
+	var children []objstore.DirEntry
 	if below, _ := filepath.Rel(d.Path, m.Path); vol == objstore.RootVolume && !mountpoint.Within(d.Path, m.Path) {
-		children = []fuse.DirEntry{{Name: strings.Split(below, "/")[0]}}
-	} else if children, err = subdirectories(d.Path); err != nil && !onmount.IsMissing(err) {
+		children = []objstore.DirEntry{{Name: strings.Split(below, "/")[0], Type: objstore.ModeDir}}
+	} else if children, err = m.Store.List(ctx, d.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for _, e := range children {
+		if e.Type != objstore.ModeDir {
+			continue
+		}
 		child := &Dir{Path: filepath.Join(d.Path, e.Name), Parent: d}
-		if ino := objstore.Ino(e.Ino); ino.IsVolumeRoot() { // without a stat, because the account may be unavailable
-			live[ino] = child
+		if e.Ino.IsVolumeRoot() { // without a stat, because the account may be unavailable
+			live[e.Ino] = child
 		} else if err := m.FindLive(ctx, child, vol, live); err != nil {
 			return err
 		}

@@ -1,22 +1,22 @@
 package merge
 
 import (
+	"context"
 	"path/filepath"
 	"slices"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
-	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/objstore"
 )
 
 // adopt gives private mail to the system user that owns its destination now, who could not read it otherwise.
-func (p *Plan) adopt() (failed error) {
+func (p *Plan) adopt(ctx context.Context) (failed error) {
 	owners := map[string]objstore.Attr{}
 	adopt := func(a *objstore.Attr, dir string) {
 		owner, known := owners[dir]
 		if !known && failed == nil {
-			owner, failed = p.systemOwnerOf(nearestExisting(dir))
+			owner, failed = p.systemOwnerOf(ctx, dir)
 			owners[dir] = owner
 		}
 		if private := a.Uid != 0 && a.Mode&0o044 == 0; private && owner.Uid != 0 && owner.Uid != a.Uid {
@@ -40,13 +40,13 @@ func (p *Plan) adopt() (failed error) {
 	return failed
 }
 
-// systemOwnerOf returns the attributes of a live directory if it tells who owns the mail below it.
-func (p *Plan) systemOwnerOf(dir string) (objstore.Attr, error) {
-	a, err := onmount.Lstat(dir)
+// systemOwnerOf returns the attributes of the nearest live directory if that tells who owns the mail below it.
+func (p *Plan) systemOwnerOf(ctx context.Context, dir string) (objstore.Attr, error) {
+	dir, a, err := p.nearest(ctx, dir)
 	top := p.Tree.Top
 	newHome := dir == top.Path && top.Removed() && top.Attr.Uid != a.Uid
 	base := filepath.Base(dir)
-	hasMail := Exists(dir, "cur") || base == maildir.DboxFolders || slices.Contains(maildir.MessageDirs, base)
+	hasMail := p.exists(ctx, dir, "cur") || base == maildir.DboxFolders || slices.Contains(maildir.MessageDirs, base)
 	if mountpoint.Within(dir, p.Account) && (newHome || hasMail) {
 		return a, err
 	}

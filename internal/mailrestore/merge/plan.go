@@ -23,6 +23,8 @@ type job struct {
 	replaces  *mailmerge.Live // a changed or unreadable copy of the message
 	header    []byte          // of a message that the mail server has encrypted
 	err       error           // unix.EEXIST itself if the file is not missing
+
+	lostKeywords bool
 }
 
 func (j *job) target() string { return filepath.Join(j.dir, j.name) }
@@ -42,7 +44,7 @@ func (f *File) Folder() *Dir {
 	return f.Dir
 }
 
-// Plan has the files and directories that return from one volume of the trash or a snapshot.
+// Plan has the files and directories that return from one volume of the trash, a snapshot or a rescued store.
 type Plan struct {
 	*Restore
 	Tree    *Tree
@@ -93,7 +95,7 @@ func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File,
 		case f.IsMessage():
 			j.err = r.planMessage(ctx, j)
 		default:
-			j.err = r.planFile(f)
+			j.err = r.planFile(ctx, f)
 		}
 		p.jobs = append(p.jobs, j)
 	}
@@ -112,10 +114,10 @@ func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File,
 		return nil, err
 	}
 	p.noteReturnToTrash()
-	if err := p.confine(); err != nil {
+	if err := p.confine(ctx); err != nil {
 		return nil, err
 	}
-	return p, p.adopt()
+	return p, p.adopt(ctx)
 }
 
 type placedName struct{ folder, name string }
@@ -127,12 +129,12 @@ func (r *Restore) claim(dir, name string) bool {
 	return !taken
 }
 
-func (r *Restore) planFile(f *File) error {
+func (r *Restore) planFile(ctx context.Context, f *File) error {
 	claimed := !r.claim(f.Dir.Path, f.Name)
 	if claimed && maildir.IsDboxFile(f.Path()) {
 		return errDboxConflict
 	}
-	if claimed || Exists(f.Dir.Path, f.Name) {
+	if claimed || r.exists(ctx, f.Dir.Path, f.Name) {
 		return unix.EEXIST
 	}
 	return nil
@@ -141,6 +143,14 @@ func (r *Restore) planFile(f *File) error {
 // Run takes the reason for which nothing may be added, or nil.
 func (p *Plan) Run(ctx context.Context, doubt error) error { return p.runWith(ctx, doubt, p.apply) }
 
+// Apply is Run for a caller that checks the space and has the mail confirmed.
+func (p *Plan) Apply(ctx context.Context) error {
+	if err := p.check(ctx); err != nil {
+		return err
+	}
+	return p.apply(ctx)
+}
+
 func (p *Plan) runWith(ctx context.Context, doubt error, apply func(context.Context) error) error {
 	var need quota.Amount
 	for _, j := range p.jobs {
@@ -148,7 +158,7 @@ func (p *Plan) runWith(ctx context.Context, doubt error, apply func(context.Cont
 			need.Add(mailmerge.AmountOf(j.Attr))
 		}
 	}
-	need.Files += uint64(len(p.newDirs()))
+	need.Files += uint64(len(p.newDirs(ctx)))
 	return p.Sequence.Run(ctx, p.Account, doubt, mailmerge.Plan{
 		Need: need, Check: p.check, Apply: apply, Confirm: p.confirm,
 	})
@@ -162,11 +172,11 @@ func mailOf(jobs []*job) []*job {
 }
 
 // newDirs returns the removed directories that the plan creates.
-func (p *Plan) newDirs() (dirs []*Dir) {
+func (p *Plan) newDirs(ctx context.Context) (dirs []*Dir) {
 	seen := map[*Dir]bool{}
 	add := func(d *Dir) {
 		for ; d.Removed() && !seen[d]; d = d.Parent {
-			if _, tried := p.ready[d]; !tried && !Exists(d.Path, ".") {
+			if _, tried := p.ready[d]; !tried && !p.exists(ctx, d.Path, ".") {
 				dirs = append(dirs, d)
 			}
 			seen[d] = true

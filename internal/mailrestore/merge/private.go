@@ -1,12 +1,14 @@
 package merge
 
 import (
+	"context"
+
 	"pillarbox/internal/host/reach"
 	"pillarbox/objstore"
 )
 
 // confine keeps the restored files and directories from users whom their former directories have refused.
-func (p *Plan) confine() (failed error) {
+func (p *Plan) confine(ctx context.Context) (failed error) {
 	type move struct {
 		from *Dir
 		to   string
@@ -17,7 +19,7 @@ func (p *Plan) confine() (failed error) {
 			return
 		}
 		if _, ok := known[m]; !ok {
-			known[m], failed = p.lostBarriers(m.from, m.to)
+			known[m], failed = p.lostBarriers(ctx, m.from, m.to)
 		}
 		known[m].Confine(a)
 	}
@@ -41,17 +43,17 @@ func (p *Plan) confine() (failed error) {
 }
 
 // lostBarriers compares a directory of the trash or a snapshot with the live one that receives its files.
-func (p *Plan) lostBarriers(from *Dir, to string) (reach.Barriers, error) {
+func (p *Plan) lostBarriers(ctx context.Context, from *Dir, to string) (reach.Barriers, error) {
 	var was reach.Path
 	for d := from; d != nil; d = d.Parent {
 		switch elsewhere := p.To.IsSet() || p.Tree.Moved; {
-		case d.Removed() && (p.To.IsSet() || Exists(d.Path, ".")): // otherwise it returns with its mode
+		case d.Removed() && (p.To.IsSet() || p.exists(ctx, d.Path, ".")): // otherwise it returns with its mode
 			was = append(was, reach.OfAttr(d.Attr))
 		case d.Removed():
 		case d.Earlier != nil && (elsewhere || d.Replaced):
 			was = append(was, *d.Earlier)
 		case p.To.IsSet() && p.Tree.Top.Earlier == nil: // the live directories are the earlier ones
-			live, err := reach.To(d.Path)
+			live, err := p.reach(ctx, d.Path)
 			if err != nil {
 				return nil, err
 			}
@@ -62,6 +64,15 @@ func (p *Plan) lostBarriers(from *Dir, to string) (reach.Barriers, error) {
 	if len(reach.Lost(was, nil)) == 0 {
 		return nil, nil
 	}
-	now, err := reach.To(to)
+	now, err := p.reach(ctx, to)
 	return reach.Lost(was, now), err
+}
+
+// reach leaves out the directories that do not exist yet.
+func (p *Plan) reach(ctx context.Context, dir string) (reach.Path, error) {
+	dir, _, err := p.nearest(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	return p.Store.Reach(ctx, dir)
 }

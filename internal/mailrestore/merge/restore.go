@@ -99,7 +99,7 @@ func (r *Restore) Note(text string) { r.Sequence.Note(text) }
 
 // Fail reports the failure of a path, once.
 func (r *Restore) Fail(dir string, cause error) {
-	failure := Item{Folder: dir, Path: dir, Error: cause.Error()}
+	failure := Item{Folder: dir, Path: dir, Error: cause.Error(), Cause: cause}
 	if !slices.ContainsFunc(r.Result.Failed, func(it Item) bool { return it.Path == dir && it.Error == failure.Error }) { // INBOX takes two passes
 		r.Result.Failed = append(r.Result.Failed, failure)
 	}

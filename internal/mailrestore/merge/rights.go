@@ -21,31 +21,44 @@ func (d *Dir) AddRights(f *File) (isRights bool) {
 // checkRights keeps mail out of a folder that other people could read than before. A folder that
 // was never deleted keeps its present rights.
 func (p *Plan) checkRights(ctx context.Context) error {
-	seen, newest := map[*Dir]bool{}, map[string]*Dir{}
+	results, newest := map[*Dir]error{}, map[string]*Dir{}
 	for _, j := range p.mail() {
-		d := j.Folder()
-		if seen[j.Dir] || j.replaces != nil {
+		if j.replaces != nil {
 			continue
 		}
-		seen[j.Dir] = true
-		switch lost := d.Replaced || j.Dir.Removed(); {
-		case p.To.IsSet():
-			closed := len(d.Rights) > 0 || Exists(d.Path, maildir.ACLFile)
-			if closed && j.to.public && !Exists(j.to.Path, "cur") {
-				return fmt.Errorf("%q has an ACL, and a new public folder would have none; first create %q with suitable rights", d.Path, j.to.Path)
-			}
-		case lost && Exists(d.Path, "."):
-			unused := j.to != nil && j.to.wasEmpty || p.Tree.Top.Replaced
-			if missing, err := mailmerge.CheckRights(ctx, p.Target, d.Path, d.OfferedRights(), unused); err != nil {
-				return err
-			} else if missing {
-				p.rights = append(p.rights, d)
-			}
-		case newest[d.Path] == nil:
-			newest[d.Path] = d
-		case newest[d.Path] != d && len(d.Rights) > 0:
-			return fmt.Errorf("%q was deleted more than once, and may have had other rights before; choose one deletion with --since or --until", d.Path)
+		if _, seen := results[j.Dir]; !seen {
+			results[j.Dir] = p.checkFolderOf(ctx, j, newest)
 		}
+		if j.err = results[j.Dir]; j.err != nil && !p.Tree.Salvage {
+			return j.err
+		}
+	}
+	return nil
+}
+
+// checkFolderOf is checkRights for one job. Newest has the folders so far that return to each path.
+func (p *Plan) checkFolderOf(ctx context.Context, j *job, newest map[string]*Dir) error {
+	d := j.Folder()
+	live, err := p.Store.Stat(ctx, d.Path)
+	switch lost := d.Replaced || j.Dir.Removed(); {
+	case p.To.IsSet():
+		closed := len(d.Rights) > 0 || p.exists(ctx, d.Path, maildir.ACLFile)
+		if closed && j.to.public && !p.exists(ctx, j.to.Path, "cur") {
+			return fmt.Errorf("%q has an ACL, and a new public folder would have none; first create %q with suitable rights", d.Path, j.to.Path)
+		}
+	case err != nil:
+		return ignoreMissing(err) // the copy reports a path that is too long
+	case lost && live != nil:
+		unused := j.to != nil && j.to.wasEmpty || p.Tree.Top.Replaced
+		missing, err := mailmerge.CheckRights(ctx, p.Store, d.Path, d.OfferedRights(), unused)
+		if missing {
+			p.rights = append(p.rights, d)
+		}
+		return err
+	case newest[d.Path] == nil:
+		newest[d.Path] = d
+	case newest[d.Path] != d && len(d.Rights) > 0:
+		return fmt.Errorf("%q was deleted more than once, and may have had other rights before; choose one deletion with --since or --until", d.Path)
 	}
 	return nil
 }
@@ -70,5 +83,5 @@ func (p *Plan) reportRights() {
 
 // CopyRights gives the live directory the earlier rights that it lacks.
 func (m *Mount) CopyRights(ctx context.Context, d *Dir) error {
-	return mailmerge.CopyRights(ctx, m.Target, d.Path, d.OfferedRights())
+	return mailmerge.CopyRights(ctx, m.Store, d.Path, d.OfferedRights())
 }

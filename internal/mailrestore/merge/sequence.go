@@ -3,7 +3,6 @@ package merge
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -51,11 +50,11 @@ func (s *Sequence) Run(ctx context.Context, account string, doubt error, p mailm
 		doubt = s.dovecot.CheckConf(ctx)
 	}
 	a := mailmerge.Account{Path: account, Doubt: doubt, Quotas: func(ctx context.Context) (quota.Status, error) {
-		ino, err := InodeOf(nearestExisting(account))
+		_, dir, err := s.mount.nearest(ctx, account)
 		if err != nil {
 			return quota.Status{}, err
 		}
-		q, err := s.Quotas(ctx, ino)
+		q, err := s.Quotas(ctx, dir.Ino)
 		return q.Status, err
 	}}
 	if s.NeedsSpace {
@@ -82,8 +81,16 @@ func (s *Sequence) Quotas(ctx context.Context, dir objstore.Ino) (Quotas, error)
 	return q, nil
 }
 
+// asksDovecot is false without a mount, because Dovecot then has no path for the mail.
+func (s *Sequence) asksDovecot(ctx context.Context) bool {
+	return s.mount.Target != nil && s.dovecot.Runs(ctx)
+}
+
 // user returns nil if Dovecot cannot be asked. That stops no restore: Confirm reports the cause.
 func (s *Sequence) user(ctx context.Context, account string) *doveadm.User {
+	if !s.asksDovecot(ctx) {
+		return nil
+	}
 	u, _ := s.dovecot.User(ctx, account)
 	return u
 }
@@ -105,11 +112,4 @@ func (s *Sequence) Confirm(ctx context.Context, account string, files []string) 
 		s.Unconfirmed(account)
 	}
 	return v.Failed
-}
-
-func nearestExisting(path string) string {
-	for !Exists(path, ".") && path != filepath.Dir(path) {
-		path = filepath.Dir(path)
-	}
-	return path
 }

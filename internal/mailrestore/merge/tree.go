@@ -121,6 +121,9 @@ type Tree struct {
 
 	// HasIndexes means that removed directories return with their UID lists, indexes and dbox files.
 	HasIndexes bool
+	// Salvage means that the source may be a failing disk, which the admin will empty. Each message is read only
+	// once. It returns even without some keywords, and a folder with other rights stops only its own mail.
+	Salvage bool
 	// Moved means that the admin has chosen another account for the mail.
 	Moved        bool
 	Above        reach.Path // the directories that were above the account, if they are not the live ones

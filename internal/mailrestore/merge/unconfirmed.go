@@ -54,7 +54,7 @@ func (s *Sequence) mark(ctx context.Context, account string) error {
 // Adding must precede the moment from which a repeated restore would find new mail present.
 // The account must exist.
 func (s *Sequence) Adding(ctx context.Context, account string) error {
-	if s.steps.DryRun || s.accounts[account] == marked || !s.dovecot.Runs(ctx) {
+	if s.steps.DryRun || s.accounts[account] == marked || !s.asksDovecot(ctx) {
 		return nil
 	}
 	return s.mark(ctx, account)

@@ -28,13 +28,13 @@ func (d Dir) fail(op, name string, err error) error {
 }
 
 // Mkdir implements mailmerge.Dir.
-func (d Dir) Mkdir(_ context.Context, name string, like objstore.Attr) error {
-	_, err := d.MkdirWith(name, like, func(Inode) error { return nil })
+func (d Dir) Mkdir(ctx context.Context, name string, like objstore.Attr) error {
+	_, err := d.MkdirWith(ctx, name, like, func(mailmerge.Inode) error { return nil })
 	return err
 }
 
-// MkdirWith is Mkdir, and calls prepare before the directory gets its owner. It completes an interrupted call.
-func (d Dir) MkdirWith(name string, like objstore.Attr, prepare func(Inode) error) (made bool, _ error) {
+// MkdirWith calls prepare before the directory gets its owner. It completes an interrupted call.
+func (d Dir) MkdirWith(_ context.Context, name string, like objstore.Attr, prepare func(mailmerge.Inode) error) (made bool, _ error) {
 	err := unix.Mkdirat(d.fd(), name, 0o700)
 	if errors.Is(err, unix.EEXIST) && !IsUnfinished(filepath.Join(d.Name(), name), like) {
 		return false, nil
@@ -94,6 +94,11 @@ func (d Dir) Rename(_ context.Context, from, to string) error {
 // Remove implements mailmerge.Dir.
 func (d Dir) Remove(_ context.Context, name string) error {
 	return d.fail("remove", name, unix.Unlinkat(d.fd(), name, 0))
+}
+
+// Rmdir implements mailmerge.Dir.
+func (d Dir) Rmdir(_ context.Context, name string) error {
+	return d.fail("rmdir", name, unix.Unlinkat(d.fd(), name, unix.AT_REMOVEDIR))
 }
 
 // Sync implements mailmerge.Dir.

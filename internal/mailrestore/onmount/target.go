@@ -12,8 +12,11 @@ import (
 	"path/filepath"
 	"strings"
 
+	fusedir "github.com/hanwen/go-fuse/v2/fs"
+	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/host/reach"
 	"pillarbox/internal/mailrestore/lockfile"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/objstore"
@@ -101,15 +104,21 @@ func (*Target) Stat(_ context.Context, path string) (*objstore.Attr, error) {
 // List implements mailmerge.Target.
 func (t *Target) List(_ context.Context, path string) (list []objstore.DirEntry, _ error) {
 	err := t.InDir(path, func(dir *os.File) error {
-		entries, err := dir.ReadDir(-1)
-		for _, e := range entries {
-			entry := objstore.DirEntry{Name: e.Name(), Type: objstore.ModeRegular}
-			if e.IsDir() {
-				entry.Type = objstore.ModeDir
+		entries, errno := fusedir.NewLoopbackDirStreamFd(int(dir.Fd())) // os.ReadDir omits the inode numbers
+		for errno == 0 && entries.HasNext() {
+			var e fuse.DirEntry
+			if e, errno = entries.Next(); errno == 0 && e.Mode == 0 { // some file systems list no types
+				a, _ := Lstat(filepath.Join(path, e.Name)) // it may be gone
+				e.Mode = a.Mode
 			}
-			list = append(list, entry)
+			if errno == 0 && e.Name != "." && e.Name != ".." {
+				list = append(list, objstore.DirEntry{Name: e.Name, Ino: objstore.Ino(e.Ino), Type: e.Mode & objstore.ModeType})
+			}
 		}
-		return err
+		if errno != 0 {
+			return &os.PathError{Op: "list", Path: path, Err: errno}
+		}
+		return nil
 	})
 	return list, portable(err)
 }
@@ -134,6 +143,9 @@ func (t *Target) withFile(path string, flags int, limit int64, fn func(*os.File,
 // Read implements mailmerge.Target.
 func (t *Target) Read(_ context.Context, path string, limit int64) (text string, err error) {
 	err = t.withFile(path, unix.O_RDONLY, limit, func(_ *os.File, s string) error { text = s; return nil })
+	if errors.Is(err, unix.ENOENT) { // its directory
+		return "", nil
+	}
 	return text, err
 }
 
@@ -157,3 +169,9 @@ func (t *Target) Change(_ context.Context, path string, fn func(mailmerge.Dir) e
 func (t *Target) WithLock(ctx context.Context, path string, fn func() error) error {
 	return t.InDir(filepath.Dir(path), func(dir *os.File) error { return lockfile.With(ctx, lockfile.In(dir), filepath.Base(path), fn) })
 }
+
+// Reach implements merge.Store.
+func (*Target) Reach(_ context.Context, dir string) (reach.Path, error) { return reach.To(dir) }
+
+// IsUnfinished implements merge.Store.
+func (*Target) IsUnfinished(dir string, like objstore.Attr) bool { return IsUnfinished(dir, like) }

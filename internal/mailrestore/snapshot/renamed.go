@@ -1,21 +1,24 @@
 package snapshot
 
 import (
+	"context"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
 )
 
 // livePath returns the present path of a snapshot's directory.
-func (t *tree) livePath(f *merge.File) string {
-	now := t.movedTo(f)
+func (t *tree) livePath(ctx context.Context, f *merge.File) string {
+	now := t.movedTo(ctx, f)
+	isFolder := func(dir string) bool {
+		cur, err := t.store.Stat(ctx, filepath.Join(dir, "cur"))
+		return err == nil && cur != nil
+	}
 	switch rewind := t.snapshot.Rewind; {
 	case now == "", rewind != nil && !rewind.followsRename(now):
 		return f.Path()
-	case rewind == nil && !mailmerge.FollowsRename(t.Top.Path, f.Path(), now, func(dir string) bool { return merge.Exists(dir, "cur") }):
+	case rewind == nil && !mailmerge.FollowsRename(t.Top.Path, f.Path(), now, isFolder):
 		return f.Path()
 	}
 	t.renamed[f.Path()] = now
@@ -23,14 +26,13 @@ func (t *tree) livePath(f *merge.File) string {
 }
 
 // movedTo returns the path of a snapshot's directory if it has another one now, or else "".
-func (t *tree) movedTo(f *merge.File) string {
+func (t *tree) movedTo(ctx context.Context, f *merge.File) string {
 	live := t.live[f.Ino]
 	if live == nil || live.Path == f.Path() {
 		return ""
 	}
 	// A restored store can issue an inode number again. A directory's atime is that of its creation.
-	var st unix.Stat_t
-	if unix.Lstat(live.Path, &st) != nil || st.Atim.Nano() != f.Attr.Atime {
+	if a, err := t.store.Stat(ctx, live.Path); err != nil || a == nil || a.Atime != f.Attr.Atime {
 		return ""
 	}
 	return live.Path

@@ -33,6 +33,8 @@ type Snapshot struct {
 
 	live objstore.Ino // the top of the account that it has judged
 
+	salvage bool // see Salvage
+
 	damaged sync.Map // the inodes whose data is missing
 }
 

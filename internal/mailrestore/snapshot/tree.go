@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -11,7 +12,6 @@ import (
 	"pillarbox/internal/host/reach"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
-	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
@@ -22,6 +22,7 @@ import (
 type tree struct {
 	merge.Tree
 	snapshot *Snapshot
+	store    merge.Store
 	paths    map[string]bool
 	filled   map[*merge.Dir]bool // the folders that have messages
 	dboxes   []Dbox
@@ -52,9 +53,9 @@ func (s *Snapshot) readTree(ctx context.Context, m *merge.Mount) (*tree, error) 
 	if err != nil {
 		return nil, fmt.Errorf("read the earlier state: %w", err)
 	}
-	t := &tree{Tree: merge.Tree{From: s, Moved: s.Moved, Above: s.Above, LayoutAdvice: adviceCopy}, snapshot: s, paths: map[string]bool{s.Path: true}, oldOwner: top, newOwner: top}
-	if live, err := onmount.Lstat(s.Path); err == nil && live.Uid != 0 && top.Uid != 0 {
-		t.newOwner = live
+	t := &tree{Tree: merge.Tree{From: s, Salvage: s.salvage, Moved: s.Moved, Above: s.Above, LayoutAdvice: adviceCopy}, snapshot: s, store: m.Store, paths: map[string]bool{s.Path: true}, oldOwner: top, newOwner: top}
+	if live, err := m.Store.Stat(ctx, s.Path); err == nil && live != nil && live.Uid != 0 && top.Uid != 0 {
+		t.newOwner = *live
 	}
 	t.Volume, t.Top = s.Top.Volume(), &merge.Dir{Path: s.Path, Parent: &merge.Dir{Path: filepath.Dir(s.Path)}}
 	t.Top.Earlier = &reach.Rights{UID: t.newOwner.Uid, GID: t.newOwner.Gid, Mode: top.Mode}
@@ -68,17 +69,20 @@ func (s *Snapshot) readTree(ctx context.Context, m *merge.Mount) (*tree, error) 
 	return t, t.readDir(ctx, t.Top, s.Top, nil)
 }
 
-// list returns the entries of a directory, with the account's present owner.
-func (t *tree) list(ctx context.Context, d *merge.Dir, ino objstore.Ino) (entries []*merge.File, _ error) {
+// list returns the entries of a directory, with the account's present owner. After an error, it returns the readable ones.
+func (t *tree) list(ctx context.Context, d *merge.Dir, ino objstore.Ino) (entries []*merge.File, failed error) {
 	for e, err := range objstore.Entries(ctx, t.snapshot.FS, ino) {
 		f := &merge.File{From: t.From, Dir: d}
-		if err == nil {
+		if e.Ino.IsVolumeRoot() { // another account
+			continue
+		} else if err == nil {
 			f.Attr, err = t.snapshot.FS.GetAttr(ctx, e.Ino)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("read the earlier state of %q: %w", d.Path, err)
+			failed = fmt.Errorf("read the earlier state of %q: %w", d.Path, err)
+			continue
 		}
-		f.Ino, f.Name, f.Attr.Nlink = e.Ino, e.Name, 0
+		f.Ino, f.Parent, f.Name, f.Attr.Nlink = e.Ino, ino, e.Name, 0
 		if f.Attr.Uid == t.oldOwner.Uid {
 			f.Attr.Uid = t.newOwner.Uid
 		}
@@ -87,7 +91,7 @@ func (t *tree) list(ctx context.Context, d *merge.Dir, ino objstore.Ino) (entrie
 		}
 		entries = append(entries, f)
 	}
-	return entries, context.Cause(ctx)
+	return entries, cmp.Or(context.Cause(ctx), failed)
 }
 
 // readDir adds the contents of a directory to the tree, or to the dbox that it lies in.
@@ -97,12 +101,15 @@ func (t *tree) readDir(ctx context.Context, d *merge.Dir, ino objstore.Ino, box 
 	}
 	t.Known[ino] = d
 	entries, err := t.list(ctx, d, ino)
-	if err != nil {
-		return err
-	}
 	has := func(name string) bool {
 		return slices.ContainsFunc(entries, func(f *merge.File) bool { return f.Name == name })
 	}
+	if err != nil && !t.Salvage {
+		return err
+	} else if err != nil && t.mayHideRights(ctx, ino, has) {
+		return context.Cause(ctx)
+	}
+	err = nil
 	isFolder := has("cur")
 	if isFolder {
 		t.maildirs++
@@ -120,7 +127,7 @@ func (t *tree) readDir(ctx context.Context, d *merge.Dir, ino objstore.Ino, box 
 		t.record(f)
 		switch rights := !f.Attr.IsDir() && d.AddRights(f); {
 		case box != nil && f.Attr.IsDir():
-			if now := t.movedTo(f); now != "" {
+			if now := t.movedTo(ctx, f); now != "" {
 				t.earlier[now] = f.Path()
 			}
 			err = t.readDir(ctx, &merge.Dir{Path: f.Path()}, f.Ino, box)
@@ -131,7 +138,7 @@ func (t *tree) readDir(ctx context.Context, d *merge.Dir, ino objstore.Ino, box 
 			t.tooDeep = append(t.tooDeep, f)
 		case f.Attr.IsDir():
 			var sub *merge.Dir
-			if sub, err = t.addDir(f); err == nil && (!isFolder || f.Name != "tmp") {
+			if sub, err = t.addDir(ctx, f); err == nil && (!isFolder || f.Name != "tmp") {
 				err = t.readDir(ctx, sub, f.Ino, nil)
 			}
 		case f.Name == maildir.KeywordsFile:
@@ -176,15 +183,19 @@ func (t *tree) hasDboxInbox(ctx context.Context, dir objstore.Ino) bool {
 	return true
 }
 
-func (t *tree) addDir(f *merge.File) (*merge.Dir, error) {
-	d := &merge.Dir{Path: t.livePath(f), Parent: f.Dir, Earlier: new(reach.OfAttr(f.Attr))}
+func (t *tree) addDir(ctx context.Context, f *merge.File) (*merge.Dir, error) {
+	d := &merge.Dir{Path: t.livePath(ctx, f), Parent: f.Dir, Earlier: new(reach.OfAttr(f.Attr))}
 	f.Dir.Children = append(f.Dir.Children, d)
-	ino, err := merge.InodeOf(d.Path)
-	t.paths[d.Path], d.Replaced = true, err == nil && ino != f.Ino
-	if onmount.IsMissing(err) || onmount.IsUnfinished(d.Path, f.Attr) {
-		d.Attr, t.Dirs, err = f.Attr, append(t.Dirs, d), nil
+	live, err := t.store.Stat(ctx, d.Path)
+	if err != nil {
+		return nil, err
 	}
-	return d, err
+	// Both sides of a fork issue the same inode numbers.
+	t.paths[d.Path], d.Replaced = true, live != nil && (live.Ino != f.Ino || t.Salvage && live.Atime != f.Attr.Atime)
+	if live == nil || t.store.IsUnfinished(d.Path, f.Attr) {
+		d.Attr, t.Dirs = f.Attr, append(t.Dirs, d)
+	}
+	return d, nil
 }
 
 // isDisposable reports whether an entry is temporary, or the mail server creates it again.

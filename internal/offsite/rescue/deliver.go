@@ -2,12 +2,15 @@ package rescue
 
 import (
 	"context"
-	"errors"
-	"path"
+	"fmt"
+	"maps"
 	"slices"
 
 	"pillarbox/internal/mailrestore/direct"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailrestore/merge"
+	"pillarbox/internal/mailrestore/snapshot"
+	"pillarbox/objstore"
 )
 
 // deliverMissing delivers and settles the missing messages.
@@ -43,72 +46,51 @@ func (a *account) stillMissing(ctx context.Context) (missing []*node) {
 	return missing
 }
 
+// deliverAll leaves a message to saveFiles if the planner finds no place for it.
 func (a *account) deliverAll(ctx context.Context, to direct.Target, messages []*node) error {
-	byFolder := map[*node][]*node{}
+	type entry struct {
+		dir  objstore.Ino
+		name string
+	}
+	pending := map[entry]*node{}
 	for _, n := range messages {
-		byFolder[n.parent.parent] = append(byFolder[n.parent.parent], n)
+		pending[entry{n.parent.attr.Ino, n.name}] = n
 	}
-	for _, dir := range a.nodes {
-		if len(byFolder[dir]) == 0 {
-			continue
-		}
-		f, err := a.openFolder(ctx, to, dir)
-		if err != nil {
-			a.settleAll(byFolder[dir], err)
-			continue
-		}
-		for _, batch := range mailmerge.Batches(byFolder[dir], func(n *node) uint64 { return n.attr.Size }) {
-			if f.deliver(ctx, batch); ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
+	from := &snapshot.Snapshot{Source: a.from.source(), Top: a.top.attr.Ino, Path: a.target.path(), Above: a.rightsAbove(ctx, a.top)}
+	opt := merge.RestoreOptions{DryRun: a.opt.DryRun, Progress: func(int64, int64) { a.opt.Progress(a.seen.Add(1)) }}
+	result, err := from.Salvage(ctx, &merge.Mount{Path: from.Path, Store: to, Contents: a.to.source()}, a.comparer, opt,
+		func(f *merge.File) bool { return pending[entry{f.Parent, f.Name}] != nil })
+	for _, it := range slices.Concat(result.Restored, result.Failed) {
+		if f := it.File(); f != nil && f.IsMessage() {
+			a.record(pending[entry{f.Parent, f.Name}], it)
+			delete(pending, entry{f.Parent, f.Name})
+		} else if mailmerge.IsDamaged(it.Cause) { // the mail does not depend on it
+			a.note(&a.report.Notes, fmt.Sprintf("%s: %v", it.Path, it.Cause))
+		} else if it.Cause != nil {
+			a.fail(it.Path, it.Cause, false)
 		}
 	}
-	return nil
+	for _, note := range result.Notes {
+		a.note(&a.report.Notes, note)
+	}
+	switch rest := slices.Collect(maps.Values(pending)); {
+	case err == nil:
+		a.unsaved = append(a.unsaved, rest...)
+	case len(rest) == 0:
+		a.fail(from.Path, err, false)
+	default:
+		a.settleAll(rest, err)
+	}
+	return context.Cause(ctx)
 }
 
-// deliver reads each message only once, because a failing disk may allow no more.
-func (f *folder) deliver(ctx context.Context, nodes []*node) {
-	messages, lostKeywords := make([]*mailmerge.Message, len(nodes)), make([]bool, len(nodes))
-	for i, n := range nodes {
-		f.opt.Progress(f.seen.Add(1))
-		m := &mailmerge.Message{Part: n.parent.name}
-		if m.File, m.Err = f.offer(ctx, n, f.dst.child(m.Part, n.parent.attr)); m.Err == nil {
-			m.Name, lostKeywords[i], m.Err = f.nameOf(ctx, n)
-		}
-		messages[i] = m
+// record notes the outcome of a message.
+func (a *account) record(n *node, it merge.Item) {
+	if a.settle(n, it.Cause); it.Cause != nil {
+		return
 	}
-	ready := slices.DeleteFunc(slices.Clone(messages), func(m *mailmerge.Message) bool { return m.Err != nil })
-	if f.opt.DryRun {
-		mailmerge.InParallel(ready, func(m *mailmerge.Message) { m.Err = m.Digest(ctx).Err })
-	} else {
-		f.into.Add(ctx, ready)
+	a.bytes.Add(it.Size)
+	if a.delivered = append(a.delivered, it.Path); it.LostKeywords {
+		a.note(&a.report.LostKeywords, it.Path)
 	}
-	for i, m := range messages {
-		if f.settle(nodes[i], m.Err); m.Err != nil {
-			continue
-		}
-		file := path.Join(f.dst.path(), m.Part, m.Name)
-		f.bytes.Add(m.Attr.Size)
-		if f.delivered = append(f.delivered, file); lostKeywords[i] {
-			f.note(&f.report.LostKeywords, file)
-		}
-	}
-}
-
-// nameOf chooses a message's name. A keyword that cannot be kept does not stop it.
-func (f *folder) nameOf(ctx context.Context, n *node) (_ string, lostKeywords bool, err error) {
-	offered := mailmerge.ParseName(n.name)
-	name := offered.WithoutUnnamed(f.keywords) // the target may use the other letters differently
-	if lostKeywords = name != offered; f.returning {
-		if name.Unique, err = f.into.ReturningName(ctx, n.parent.name, name.Unique, n.attr); err != nil {
-			return "", false, err
-		}
-	}
-	if name.HasKeywords() {
-		name.Flags, err = f.into.TranslateKeywords(ctx, name.Flags, f.keywords)
-	}
-	if errors.Is(err, mailmerge.ErrTooManyKeywords) || mailmerge.IsDamaged(err) {
-		return name.String(), true, nil
-	}
-	return name.String(), lostKeywords, err
 }

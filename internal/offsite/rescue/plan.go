@@ -2,12 +2,10 @@ package rescue
 
 import (
 	"context"
-	"errors"
 	"path"
 	"slices"
 	"strings"
 
-	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
@@ -42,30 +40,16 @@ func (a *account) quotas(ctx context.Context) (quota.Status, error) {
 	return quota.Status{}, nil
 }
 
-// mergeMissing does not read the messages in its check. A failing disk may allow only one read, so each
-// message is read whole into its copy, which gets a name only then.
+// mergeMissing delivers the missing messages, if they fit.
 func (a *account) mergeMissing(ctx context.Context) error {
 	if len(a.missing) == 0 {
 		return a.confirm(ctx)
 	}
-	err := a.runPlan(ctx, a.missing, mailmerge.Plan{Check: a.checkLayout, Apply: a.deliverMissing, Confirm: a.confirm})
+	err := a.runPlan(ctx, a.missing, mailmerge.Plan{Apply: a.deliverMissing, Confirm: a.confirm})
 	for _, file := range a.delivered {
 		a.note(&a.report.Delivered, file)
 	}
 	return err
-}
-
-// checkLayout refuses Maildir messages for an account that was converted to dbox.
-func (a *account) checkLayout(context.Context) error {
-	hasMaildir, hasDbox := false, false
-	for _, dir := range a.live.dirs {
-		hasMaildir, hasDbox = hasMaildir || dir.name == "cur", hasDbox || dir.name == maildir.DboxMails
-	}
-	hadDbox := slices.ContainsFunc(a.nodes, func(n *node) bool { return n.name == maildir.DboxMails })
-	if hasDbox && !hadDbox && !hasMaildir {
-		return errors.New("the account has dbox mail now; create an empty Maildir in it, repeat the command, and run 'doveadm import'")
-	}
-	return nil
 }
 
 // confirm counts the messages that Dovecot cannot read as failed, including those of an earlier rescue.

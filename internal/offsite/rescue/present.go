@@ -2,9 +2,7 @@ package rescue
 
 import (
 	"context"
-	"maps"
 	"path"
-	"slices"
 
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/objstore"
@@ -14,7 +12,6 @@ import (
 type liveAccount struct {
 	*mailmerge.Inventory
 	mailmerge.Listing
-	dirs map[objstore.Ino]*node
 }
 
 // inTrash reports whether a message of listMessages is in the store's trash. A user has then deleted it.
@@ -61,15 +58,8 @@ func (a *account) listTarget(ctx context.Context) (*liveAccount, error) {
 			offers = append(offers, mailmerge.Offer{File: a.from.file(n)})
 		}
 	}
-	live := &liveAccount{mailmerge.NewInventory(a.comparer, a.target.path(), offers, listing.Messages), listing, map[objstore.Ino]*node{}}
+	live := &liveAccount{mailmerge.NewInventory(a.comparer, a.target.path(), offers, listing.Messages), listing}
 	live.AnyCopy = true // the source may have caught a move halfway
-	for _, dir := range slices.Sorted(maps.Keys(listing.Dirs)) {
-		if attr, err := a.to.target().Stat(ctx, dir); err != nil {
-			return nil, err
-		} else if attr != nil {
-			live.dirs[attr.Ino] = nodeAt(dir, *attr)
-		}
-	}
 	return live, nil
 }
 

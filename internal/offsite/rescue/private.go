@@ -13,7 +13,13 @@ func (r *rescuer) offer(ctx context.Context, src, dir *node) (mailmerge.File, er
 	if src.attr.Mode&0o077 == 0 {
 		return file, nil
 	}
-	var was reach.Path
+	now, err := reach.InStore(ctx, r.to.FS, dir.path())
+	reach.Lost(r.rightsAbove(ctx, src), now).Confine(&file.Attr)
+	return file, err
+}
+
+// rightsAbove returns the rights of the source's directories above a node.
+func (r *rescuer) rightsAbove(ctx context.Context, src *node) (was reach.Path) {
 	for n := src.parent; n != nil; n = n.parent {
 		above := n.attr
 		if n.parent == nil {
@@ -25,7 +31,5 @@ func (r *rescuer) offer(ctx context.Context, src, dir *node) (mailmerge.File, er
 			was = append(was, reach.OfAttr(above))
 		}
 	}
-	now, err := reach.InStore(ctx, r.to.FS, dir.path())
-	reach.Lost(was, now).Confine(&file.Attr)
-	return file, err
+	return was
 }

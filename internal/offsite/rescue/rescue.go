@@ -1,7 +1,7 @@
 // Package rescue copies the files that a former primary accepted after its standby was promoted.
 // A copy of a store that has gone back in time counts as a former primary, and so does each of Disks.
 //
-// Maildir messages go into their folders through package mailmerge. Other files are saved in a
+// Maildir messages go into their folders through package merge. Other files are saved in a
 // directory of their account. Deletions and changed flags are not carried over, but deleted
 // mail under a hold goes into the new primary's trash.
 package rescue

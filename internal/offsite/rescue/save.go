@@ -3,7 +3,6 @@ package rescue
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -87,8 +86,10 @@ func (a *account) save(ctx context.Context, src, dst *node) error {
 		return nil
 	}
 	if src.isMessage() && a.isFolder(ctx, src.parent.parent) { // its marker and its rights are saved as files
-		if err := a.makeFolder(ctx, dst.parent.parent, mailmerge.Template{Part: dst.parent.attr, Inbox: true}); err != nil {
-			return err
+		for _, part := range maildir.Parts {
+			if _, err := a.resolve(ctx, dst.parent.parent.child(part, dst.parent.attr), true); err != nil {
+				return err
+			}
 		}
 	}
 	if err := a.copy(ctx, src, dst); err != nil {
@@ -154,9 +155,6 @@ func (a *account) fitsSet(ctx context.Context, set saveSet, dir *node) (files []
 func (a *account) fits(ctx context.Context, files []*node, dir *node) (bool, error) {
 	for _, n := range files {
 		there, err := a.to.target().Stat(ctx, a.moved(n, dir).path())
-		if errors.Is(err, objstore.NotDir) { // the copy reports it
-			continue
-		}
 		if err != nil || there != nil && !isCopy(*there, n.attr) {
 			return false, err
 		}
