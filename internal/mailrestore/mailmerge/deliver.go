@@ -22,16 +22,18 @@ const (
 	batchFiles = 1024
 	batchBytes = 32 << 20
 
-	// workers is high because a copy mostly waits for its commit.
+	// copiers is high because a copy mostly waits for round trips. The size of its batch bounds the memory.
+	copiers = 256
+	// workers is for other calls, each of which may need megabytes.
 	workers = 32
 
 	// maxLockTime is how long deliveries wait for a folder's lock, apart from the update of its UID list.
 	maxLockTime = time.Second
 )
 
-// Batches divides files into those that are copied and synced together. The first batches are small, so that mail appears early.
+// Batches divides files into those that are copied and synced together. The first batch is small, so that mail appears early.
 func Batches[T any](files []T, size func(T) uint64) (batches [][]T) {
-	for most := workers; len(files) > 0; most = min(4*most, batchFiles) {
+	for most := copiers; len(files) > 0; most = min(4*most, batchFiles) {
 		n := 0
 		for sum := uint64(0); n < min(len(files), most) && sum < batchBytes; n++ {
 			sum += size(files[n])
@@ -42,9 +44,14 @@ func Batches[T any](files []T, size func(T) uint64) (batches [][]T) {
 }
 
 // InParallel calls fn for several files at a time.
-func InParallel[T any](files []T, fn func(T)) {
+func InParallel[T any](files []T, fn func(T)) { inParallel(workers, files, fn) }
+
+// InBatch is InParallel for reading or writing one of Batches.
+func InBatch[T any](batch []T, fn func(T)) { inParallel(copiers, batch, fn) }
+
+func inParallel[T any](most int, files []T, fn func(T)) {
 	var calls errgroup.Group
-	calls.SetLimit(workers)
+	calls.SetLimit(most)
 	for _, f := range files {
 		calls.Go(func() error { fn(f); return nil })
 	}
@@ -90,12 +97,12 @@ func failAll(messages []*Message, err error) {
 }
 
 func (f *Folder) addTo(ctx context.Context, dir Dir, messages []*Message) error {
-	InParallel(messages, func(m *Message) { // first, because each read from the same account would end a batch of writes
+	InBatch(messages, func(m *Message) { // first, because each read from the same account would end a batch of writes
 		if m.Err = context.Cause(ctx); m.Err == nil && isRegular(m.Attr) && m.Attr.Size <= objstore.ResidentMax {
 			m.Err = m.load(ctx)
 		}
 	})
-	InParallel(messages, func(m *Message) {
+	InBatch(messages, func(m *Message) {
 		if m.Err = cmp.Or(m.Err, context.Cause(ctx)); m.Err == nil && isRegular(m.Attr) {
 			m.staged, m.Err = m.Stage(ctx, dir)
 			m.text = nil
