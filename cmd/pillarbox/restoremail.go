@@ -208,6 +208,9 @@ func writeVersions(w io.Writer, versions []restore.Version) error {
 		if v.Resized > 0 {
 			counts += fmt.Sprintf(" (and %d with other contents)", v.Resized)
 		}
+		if v.TooLong > 0 {
+			counts += " (and files whose paths are too long to be restored)"
+		}
 		if v.Foreign {
 			counts += " (an account was created again since)"
 		}

@@ -150,9 +150,8 @@ func TestRestoredMdboxFileAwaitsResync(t *testing.T) {
 	ok(t, "LOGOUT", c.Logout().Wait())
 	ok(t, "removing the storage file", os.Remove(u.home+"/mdbox/storage/m.1"))
 	restore := []string{"trash", "restore", "--dovecot-conf", u.conf, u.home}
-	for range 2 {
-		wantOutput(t, true, "doveadm force-resync", restore...)
-	}
+	wantOutput(t, true, "files restored: 1 ", restore...)
+	wantOutput(t, true, "doveadm force-resync", restore...)
 	u.doveadm(t, "force-resync", "-u", u.name, "*")
 	ok(t, "removing the mark", os.Remove(u.home+"/.temp.pillarbox-restore.unindexed"))
 	harness.Run(t, restore...)

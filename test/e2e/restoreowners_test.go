@@ -197,6 +197,11 @@ func TestHandOverComparesEachBackup(t *testing.T) {
 	s.backUp(t)
 	s.refuse(t, "may belong to another person", "--account", "example.org/alice", "--to", "Alice", bob)
 	s.restore(t, "restored 1 message", "--account", "example.org/carol", "--to", "Carol", bob)
+
+	// Only the damaged backup has the earlier Alice.
+	must(t, 0, "sh", "-ec", `cd "$0"; truncate -s 50 "$(ls | sed -n 2p)"`, s.base+"/backups/backups")
+	s.refuse(t, "cannot check who had the address", "--account", "example.org/alice", "--to", "Alice", bob)
+	s.restore(t, "restored 1 message", "--same-owner", "--account", "example.org/alice", "--to", "Alice", bob)
 }
 
 func TestAuditLogHasTheOptionsOfRestores(t *testing.T) {
@@ -240,6 +245,7 @@ func TestDeepDirectoriesStopNoOtherAccount(t *testing.T) {
 	s.backUp(t)
 	must(t, 0, "sh", "-ec", `rm -r "$0"/0* "$1"`, alice, inboxFile(bob, 0))
 	wantOutput(t, false, bob, "trash", "ls", filepath.Dir(bob))
+	wantOutput(t, false, "paths are too long", "backup", "ls", "--from", s.base+"/backups", "--key-file", s.keys, alice)
 	for _, restore := range [][]string{s.command("restore"), {"trash", "restore"}} {
 		wantOutput(t, true, "file name too long", append(restore, filepath.Dir(bob))...)
 		ok(t, "removing the restored message", os.Remove(inboxFile(bob, 0)))

@@ -25,7 +25,7 @@ func (p *Plan) isUnindexed(j *job) bool {
 	return !p.made[j.dir] || j.Dir.unindexed || newFolders
 }
 
-// awaitsResync reports whether a mail file fails with errMdboxUnindexed.
+// awaitsResync reports whether a mail file makes its account fail with errMdboxUnindexed.
 func (p *Plan) awaitsResync(j *job) bool {
 	return p.user != nil && p.isUnindexed(j) && !maildir.IsMessagePath(j.Path())
 }
@@ -40,7 +40,6 @@ func (p *Plan) markBatch(ctx context.Context, batch []*job) error {
 		if err := p.markUnindexed(ctx); err != nil {
 			return err
 		}
-		p.Sequence.Unconfirmed(p.Account)
 	}
 	return p.Sequence.Adding(ctx, p.Account)
 }
@@ -48,17 +47,16 @@ func (p *Plan) markBatch(ctx context.Context, batch []*job) error {
 // confirm counts the mail that Dovecot cannot read as failed.
 func (p *Plan) confirm(ctx context.Context) error {
 	var files []string
-	failed := map[string]error{}
 	for _, j := range p.mail() {
 		if p.awaitsResync(j) {
-			failed[j.target()] = errMdboxUnindexed
 			continue
 		} else if p.user == nil && p.isUnindexed(j) {
 			p.Note(noteResync)
 		}
 		files = append(files, j.target())
 	}
-	if maps.Copy(failed, p.Sequence.Confirm(ctx, p.Account, files)); ctx.Err() != nil {
+	failed := p.Sequence.Confirm(ctx, p.Account, files)
+	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	if len(failed) > 0 {

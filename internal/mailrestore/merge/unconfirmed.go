@@ -69,16 +69,16 @@ func (s *Sequence) Finish(ctx context.Context, account string) (map[string]error
 	state := s.accounts[account]
 	if s.steps.DryRun || state == finished {
 		return nil, nil
+	}
+	if _, err := onmount.Lstat(filepath.Join(account, unindexedMark)); err == nil {
+		s.Unconfirmed(account)
+		return map[string]error{account: errMdboxUnindexed}, s.mark(ctx, account)
+	} else if !onmount.IsMissing(err) {
+		return nil, err
 	} else if state == unconfirmed {
 		return nil, s.mark(ctx, account)
 	}
 	s.accounts[account] = finished
-	if _, err := onmount.Lstat(filepath.Join(account, unindexedMark)); err == nil {
-		s.Unconfirmed(account)
-		return map[string]error{account: errMdboxUnindexed}, nil
-	} else if !onmount.IsMissing(err) {
-		return nil, err
-	}
 	mark, err := onmount.Lstat(filepath.Join(account, unconfirmedMark))
 	if err != nil {
 		return nil, ignoreMissing(err)

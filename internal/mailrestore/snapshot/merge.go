@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -47,7 +46,9 @@ func (c *Comparison) PlanMerge(ctx context.Context, s *merge.Sequence, opt merge
 	} else if merge.IsClosedByBackup(c.tree.Top.Path) {
 		return nil, fmt.Errorf("%q: %w; repeat it with the --at that selects its backup, or remove the directory and repeat this command", c.tree.Top.Path, merge.ErrClosedByBackup)
 	}
-	c.reportTooDeep(ctx, r)
+	for _, path := range c.LostTooDeep(ctx) {
+		r.Fail(path, errTooDeep)
+	}
 	var dirs []*merge.Dir
 	t := c.tree.Tree
 	if t.Files = c.missing; !opt.To.IsSet() && !c.inboxOnly {
@@ -90,10 +91,10 @@ func (m *Merge) Finish(ctx context.Context) error {
 
 var errTooDeep = fmt.Errorf("%w: files at or below this path are missing or changed, and cannot return there; to read them, restore the store into a new directory with --data", unix.ENAMETOOLONG)
 
-// reportTooDeep compares by inode the files that have no usable path.
-func (c *Comparison) reportTooDeep(ctx context.Context, r *merge.Restore) {
+// LostTooDeep returns the paths that are too long, and have missing or changed files at or below them. It compares those by inode.
+func (c *Comparison) LostTooDeep(ctx context.Context) (paths []string) {
 	differs := func(a objstore.Attr) bool {
-		live, err := r.Source.Stat(ctx, a.Ino)
+		live, err := c.mount.Source.Stat(ctx, a.Ino)
 		return err != nil || live.Attr.Nlink == 0 || live.Attr.Ctime != a.Ctime
 	}
 	for _, f := range c.tree.tooDeep {
@@ -102,9 +103,10 @@ func (c *Comparison) reportTooDeep(ctx context.Context, r *merge.Restore) {
 		}
 		inodes, err := c.tree.snapshot.inodes(ctx, f.Ino, true)
 		if err != nil || slices.ContainsFunc(slices.DeleteFunc(inodes, func(a objstore.Attr) bool { return a.IsDir() }), differs) {
-			r.Fail(f.Path(), cmp.Or(err, errTooDeep))
+			paths = append(paths, f.Path())
 		}
 	}
+	return paths
 }
 
 // missingOthers returns the missing files that are not messages. It reports a changed file as

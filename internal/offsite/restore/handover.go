@@ -35,8 +35,9 @@ func (m *merger) checkOneOwner(ctx context.Context, s *source, account rootEntry
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case errors.Is(err, errNoSuchPath):
-		case err != nil: // a damaged backup must not stop the restore of a good one
-			m.r.opt.Log.Warn("cannot check who had the address in a backup", "backup", at.Format(time.RFC3339Nano), "err", err)
+		case err != nil:
+			return fmt.Errorf("cannot check who had the address %q in the backup of %s; choose a backup with --at, or add --same-owner if it has had only one owner: %w",
+				account.path, at.Local().Format(time.DateTime), err)
 		case !mailmerge.SameOwner(earlier, newest, mailmerge.Past{Likely: earlier.ID == newest.ID}):
 			return fmt.Errorf("%q: %w; otherwise choose a backup with --at; that of %s has the earlier account", account.path, mailmerge.ErrOtherOwner, at.Local().Format(time.DateTime))
 		}

@@ -23,6 +23,7 @@ type Version struct {
 	Missing  int       `json:"missing"`               // from the live accounts
 	Changed  int       `json:"changed,omitempty"`     // those of Missing that have a copy with another size or mtime, and other contents
 	Resized  int       `json:"resized,omitempty"`     // present, but different on purpose; see mailmerge.Rewritten
+	TooLong  int       `json:"too_long,omitempty"`    // paths that no system call accepts, and that have lost files which were not counted
 	Foreign  bool      `json:"other_owner,omitempty"` // an account was created again, and may belong to another person
 	Dbox     bool      `json:"dbox,omitempty"`        // it also has dbox mail, which was not counted
 	Partial  bool      `json:"partial,omitempty"`     // an account was lost or partly restored, and was not counted
@@ -142,6 +143,7 @@ func (r *history) compareAccount(ctx context.Context, rd *reader, l *locator, e 
 		return v, err
 	}
 	v.Messages, v.Missing, v.Changed, v.Resized = c.Messages(), c.Missing(), c.Bad, len(c.Rewritten)
+	v.TooLong = len(c.LostTooDeep(ctx))
 	if !r.dbox {
 		v.Dbox = len(c.Dboxes) > 0
 		return v, nil
