@@ -154,3 +154,40 @@ func TestConvertedAccountIsRefused(t *testing.T) {
 		t.Errorf("got %+v", report)
 	}
 }
+
+// Without its ACL, a new folder could have more readers than before.
+func TestDamagedFolderIsDeliveredOnlyWithItsRights(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	lost := live.fork()
+	lost.put("/alice/.Open/cur/1", "/alice/.Staff/cur/2")
+	lost.loseRecord(lost.appendTo("/alice/.Open/dovecot.index.log", "text"))
+	lost.loseRecord(lost.appendTo("/alice/.Staff/dovecot-acl", "anyone\n"))
+	report, err := live.try(Options{}, lost)
+	live.must(err)
+	live.want("delivered", report.Delivered, "/alice/.Open/cur/1")
+	live.want("saved", report.Saved, "/alice/rescued-1/.Staff/cur/2")
+}
+
+func TestFolderWithOtherRightsStopsNoOther(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	lost := live.fork()
+	lost.put("/alice/.Staff/cur/1", "/alice/.Staff/dovecot-acl", "/alice/cur/late")
+	live.put("/alice/.Staff/cur/2") // the folder gets the same inode number
+	report, err := live.try(Options{}, lost)
+	if live.must(err); len(report.Failed) != 1 || !strings.Contains(report.Failed[0], "other rights") {
+		t.Errorf("failed: %q", report.Failed)
+	}
+	live.want("delivered", report.Delivered, "/alice/cur/late")
+}
+
+func TestTwoMessagesWithOneNameAreKept(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	lost := live.fork()
+	lost.appendTo("/alice/cur/1:2,S", "first")
+	lost.appendTo("/alice/new/1", "second")
+	report := live.rescue(lost)
+	live.want("kept", append(report.Delivered, report.Saved...), "/alice/cur/1:2,S", "/alice/rescued-1/new/1")
+}

@@ -356,14 +356,10 @@ func TestLargeBodies(t *testing.T) {
 	live.want("delivered", live.rescue(names, bodies).Delivered, "/alice/cur/late")
 }
 
-func TestDamagedRecordIsReported(t *testing.T) {
-	live := newStore(t, "a")
-	lost := live.fork()
-	bad := lost.appendTo("/alice/cur/bad", "text")
-	lost.put("/alice/cur/good")
-	lost.restart() // Restore writes below the unflushed changes
+func (s *testStore) loseRecord(bad objstore.Ino) {
+	s.restart() // Restore writes below the unflushed changes
 	var damage volume.Delta
-	lost.must(lost.osd.View(lost.cm.Group(bad.Volume()), func(v volume.View) error {
+	s.must(s.osd.View(s.cm.Group(bad.Volume()), func(v volume.View) error {
 		return v.Scan(nil, nil, func(key, _ []byte) bool {
 			if ino, ok := volume.KeyInode(key); ok && ino == bad {
 				damage = append(damage, volume.Write{Key: slices.Clone(key)})
@@ -371,7 +367,15 @@ func TestDamagedRecordIsReported(t *testing.T) {
 			return true
 		})
 	}))
-	lost.must(lost.osd.Restore(damage))
+	s.must(s.osd.Restore(damage))
+}
+
+func TestDamagedRecordIsReported(t *testing.T) {
+	live := newStore(t, "a")
+	lost := live.fork()
+	bad := lost.appendTo("/alice/cur/bad", "text")
+	lost.put("/alice/cur/good")
+	lost.loseRecord(bad)
 	report, err := live.try(Options{}, lost)
 	if live.must(err); len(report.Failed) != 1 || !strings.Contains(report.Failed[0], "/alice/cur/bad") {
 		t.Errorf("failed: %q", report.Failed)
