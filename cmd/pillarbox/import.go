@@ -33,13 +33,13 @@ func importCommand() *cli.Command {
 		ArgsUsage: "SRC DST",
 		Description: "Copies SRC into the directory DST, then verifies the copy. SRC is a Maildir, an mbox file, an .eml file, or a directory tree " +
 			"that contains them, such as an export of Outlook, Gmail or Thunderbird. If DST is in one user's account, the command checks that " +
-			"Dovecot will show the mail, and then has Dovecot read it. To resume an interrupted import, run the same command again.\n\nExit codes: 0 success, 1 " +
+			"Dovecot will show the mail, and then has Dovecot read it. Messages that the user already has are not copied. To resume an interrupted import, run the same command again.\n\nExit codes: 0 success, 1 " +
 			"failure, 2 usage error, 3 verification found differences.",
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "workers", Value: 8, Usage: "copy `N` files in parallel"},
 			&cli.StringFlag{Name: "mbox", Value: string(mailimport.Folders), Usage: "`LAYOUT` of mbox files: folders (one Maildir++ per user), account (SRC is one user's) or maildirs (one Maildir each, for a spool)"},
 			&cli.BoolFlag{Name: "no-convert", Usage: "copy the tree as it is, as for a restore: convert no mbox, and repair no Maildir"},
-			&cli.BoolFlag{Name: "delete", Usage: "remove files that an earlier run imported and SRC no longer has; other files in DST stay"},
+			&cli.BoolFlag{Name: "delete", Usage: "remove files that an earlier run imported and SRC no longer has; other files in DST stay, but a copy of a message of SRC moves to its folder"},
 			&cli.BoolFlag{Name: "no-verify", Usage: "skip the final verification"},
 			&cli.BoolFlag{Name: "verify-all", Usage: "also compare the unchanged files that an earlier run has verified"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "show the formats, folders and message counts, and change nothing; exit with 1 if the import would be refused"},

@@ -69,9 +69,8 @@ func (c *conversion) convert(e *entry) error {
 		if uids.base = seg.Base; seg.Internal {
 			return nil
 		}
-		sum := sha256.New()
-		size := &counter{w: sum}
-		if err := seg.writeMessage(size, m); err != nil {
+		d, err := c.digest(m, seg)
+		if err != nil {
 			return fmt.Errorf("read the message at offset %d: %w", seg.From, err)
 		}
 		for _, rel := range e.foldersOf(seg) {
@@ -86,8 +85,7 @@ func (c *conversion) convert(e *entry) error {
 			if err != nil {
 				return err
 			}
-			it := e.message(c.j, m, seg, rel, seg.Flags+letters, sum.Sum(nil))
-			it.size = size.n
+			it := e.message(c.j, m, seg, rel, seg.Flags+letters, d)
 			uids.add(seg.UID, filepath.Base(it.rel))
 			if err := c.submit(e, it, m, seg.Next-seg.From); err != nil {
 				return err
@@ -102,6 +100,18 @@ func (c *conversion) convert(e *entry) error {
 		}
 	}
 	return c.softUnlessStopped(err)
+}
+
+// digest spares the copy a second reading of a message that the scan has hashed. The verification reads it again.
+func (c *conversion) digest(m *mboxFile, seg *segment) (digest, error) {
+	if c.writes && len(c.twins.digests) > 0 {
+		if d, known := c.twins.digests[digestKey(m, seg)]; known {
+			return d, nil
+		}
+	}
+	h := textHasher{exact: sha256.New()}
+	err := seg.writeMessage(&h, m)
+	return h.digest(), err
 }
 
 func (c *conversion) softUnlessStopped(err error) error {
@@ -144,12 +154,12 @@ func (c *conversion) submit(e *entry, it *item, m *mboxFile, bytes int64) error 
 	return nil
 }
 
-// message makes an item of a message, but for its size. Its name follows from where it was and what
+// message makes an item of a message. Its name follows from where it was and what
 // it holds, so that no run makes it twice.
-func (e *entry) message(j *journal, m *mboxFile, seg *segment, folder, flags string, sum []byte) *item {
+func (e *entry) message(j *journal, m *mboxFile, seg *segment, folder, flags string, d digest) *item {
 	place, offset := e.placeOf(m, seg, folder)
 	pathAt := func(date time.Time) string {
-		name := messageName(date, place, offset, sum)
+		name := messageName(date, place, offset, d.sum)
 		if seg.Old {
 			return filepath.Join(folder, "cur", name+maildir.FlagsMark+flags)
 		}
@@ -171,7 +181,7 @@ func (e *entry) message(j *journal, m *mboxFile, seg *segment, folder, flags str
 	}
 	ns := date.UnixNano()
 	return &item{
-		rel: pathAt(date), from: fmt.Sprintf("the message at offset %d of %s", seg.From, m.path), mtime: ns, converted: true,
+		rel: pathAt(date), from: fmt.Sprintf("the message at offset %d of %s", seg.From, m.path), size: d.size, mtime: ns, converted: true,
 		attrs: attrs{uid: e.st.Uid, gid: e.st.Gid, mode: 0o600, atime: ns, mtime: ns},
 		write: func(w io.Writer, _ []byte) error { return seg.writeMessage(w, m) },
 	}
@@ -199,18 +209,7 @@ func (m *mboxFile) dateOf(seg *segment) time.Time {
 // convertedSuffix ends the unique name of a converted message.
 const convertedSuffix = ".mbox"
 
-func messageName(date time.Time, place string, offset int64, sum []byte) string {
+func messageName(date time.Time, place string, offset int64, sum [8]byte) string {
 	box := sha256.Sum256([]byte(place))
-	return fmt.Sprintf("%d.M%xO%dH%x%s", max(date.Unix(), 0), box[:4], offset, sum[:8], convertedSuffix)
-}
-
-type counter struct {
-	w io.Writer
-	n int64
-}
-
-func (c *counter) Write(p []byte) (int, error) {
-	n, err := c.w.Write(p)
-	c.n += int64(n)
-	return n, err
+	return fmt.Sprintf("%d.M%xO%dH%x%s", max(date.Unix(), 0), box[:4], offset, sum, convertedSuffix)
 }

@@ -54,7 +54,7 @@ func (r *run) scan(ctx context.Context) error {
 			r.failed(err)
 		}
 	}
-	r.twins = newTwins(destination{dst: r.opt.Dst, root: r.dst(r.only), delete: r.opt.Delete, j: r.j, target: r.target}, r.box.top, r.opt.Store, r.note)
+	r.twins = newTwins(destination{dst: r.opt.Dst, root: r.dst(r.only), delete: r.opt.Delete, j: r.j, target: r.target}, &r.box, r.opt.Store, r.note)
 	counts := map[string]*int64{} // of the Maildirs, in a dry run
 	w := r.newWalker(ctx, fail, func(e *entry) error {
 		r.countEntry(e)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"hash"
 	"io"
 	"os"
@@ -14,19 +15,30 @@ import (
 // textSum identifies the text of a message. It ignores carriage returns, and a missing line end at the end.
 type textSum = [sha256.Size]byte
 
-// textHasher computes the SHA-256 of a message and its textSum. It hashes the bytes before the first carriage return only once.
+// digest describes the exact bytes of a converted message.
+type digest struct {
+	sum  [8]byte // the start of the SHA-256
+	size int64
+}
+
+// digestKey names a message in one version of its file.
+func digestKey(m *mboxFile, seg *segment) pathKey {
+	return keyOf(fmt.Sprintln(m.path, m.modified.UnixNano(), m.Size(), seg.From, seg.Next))
+}
+
+// textHasher computes the digest of a message and, with findsText, its textSum. It hashes the bytes before the first carriage return only once.
 type textHasher struct {
 	exact, text hash.Hash // text is nil while both are equal
+	findsText   bool
+	size        int64
 	last        byte
 }
 
-func newTextHasher() *textHasher { return &textHasher{exact: sha256.New(), last: '\n'} }
-
 func (h *textHasher) Write(p []byte) (_ int, err error) {
 	if len(p) > 0 {
-		h.last = p[len(p)-1]
+		h.size, h.last = h.size+int64(len(p)), p[len(p)-1]
 	}
-	if h.text == nil && bytes.IndexByte(p, '\r') >= 0 {
+	if h.findsText && h.text == nil && bytes.IndexByte(p, '\r') >= 0 {
 		if h.text, err = h.exact.(hash.Cloner).Clone(); err != nil {
 			return 0, err
 		}
@@ -37,15 +49,17 @@ func (h *textHasher) Write(p []byte) (_ int, err error) {
 	return h.exact.Write(p)
 }
 
-// sums ends the message.
-func (h *textHasher) sums() (exact []byte, text textSum) {
-	if exact = h.exact.Sum(nil); h.text == nil {
+func (h *textHasher) digest() digest { return digest{[8]byte(h.exact.Sum(nil)), h.size} }
+
+// textSum must be the last call.
+func (h *textHasher) textSum() textSum {
+	if h.text == nil {
 		h.text = h.exact
 	}
-	if h.last != '\n' {
+	if h.size > 0 && h.last != '\n' {
 		h.text.Write([]byte{'\n'})
 	}
-	return exact, textSum(h.text.Sum(nil))
+	return textSum(h.text.Sum(nil))
 }
 
 // textSumOf reads a file of a Maildir, which the mail server may have compressed.
@@ -61,8 +75,7 @@ func textSumOf(path string) (sum textSum, _ error) {
 	if plain, err := Decompress(text); err == nil { // otherwise no export has it
 		text = plain
 	}
-	if len(text) > 0 && text[len(text)-1] != '\n' {
-		text = append(text, '\n')
-	}
-	return sha256.Sum256(bytes.ReplaceAll(text, []byte{'\r'}, nil)), nil
+	h := textHasher{exact: sha256.New(), findsText: true}
+	_, err = h.Write(text)
+	return h.textSum(), err
 }

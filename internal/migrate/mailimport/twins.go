@@ -2,6 +2,7 @@ package mailimport
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"os"
@@ -17,9 +18,9 @@ import (
 // The scan offers each message. After finish, the results are safe for concurrent use.
 type twins struct {
 	destination
-	mailboxTop string // see mailbox.top
-	store      Store
-	note       func(Notice)
+	box   *mailbox
+	store Store
+	note  func(Notice)
 
 	offers map[string][]*offer // by the user's Maildir, until the scan leaves it
 	top    string              // the Maildir that gets the current offers; "" if it does not exist yet
@@ -28,6 +29,8 @@ type twins struct {
 	misplaced map[string]string // by key, the paths of the twins that --delete moves
 	paths     map[string]bool   // of all twins
 	vacated   map[string]bool   // missing folders that would get no message
+
+	digests map[pathKey]digest // of the converted offers, by digestKey
 
 	heldBytes, heldMessages int64 // of the source, in files of the destination that the journal does not list
 }
@@ -43,9 +46,9 @@ type offer struct {
 	file        string // of a Maildir; it is hashed only when needed
 }
 
-func newTwins(d destination, mailboxTop string, store Store, note func(Notice)) twins {
+func newTwins(d destination, box *mailbox, store Store, note func(Notice)) twins {
 	return twins{
-		destination: d, mailboxTop: mailboxTop, store: store, note: note, offers: map[string][]*offer{},
+		destination: d, box: box, store: store, note: note, offers: map[string][]*offer{}, digests: map[pathKey]digest{},
 		present: map[string]bool{}, misplaced: map[string]string{}, paths: map[string]bool{}, vacated: map[string]bool{},
 	}
 }
@@ -91,8 +94,8 @@ func (t *twins) compareAllBut(ctx context.Context, dir string) error {
 
 // maildirOf returns the top of the Maildir that has a folder. It may lie above the destination.
 func (t *twins) maildirOf(dir string) string {
-	if t.mailboxTop != "" && within(t.mailboxTop, dir) {
-		return t.mailboxTop
+	if t.box.top != "" && within(t.box.top, dir) {
+		return t.box.top
 	}
 	parent := filepath.Dir(dir)
 	if isDotted(dir) && (HasMaildirParts(parent) || dir != t.root && IsFolderTree(parent)) {
@@ -119,16 +122,14 @@ func (t *twins) offerConverted(e *entry, m *mboxFile, seg *segment) error {
 	if t.top == "" || seg.Internal {
 		return nil
 	}
-	hashes := newTextHasher()
-	size := &counter{w: hashes}
-	if err := seg.writeMessage(size, m); err != nil {
+	h := textHasher{exact: sha256.New(), findsText: true}
+	if err := seg.writeMessage(&h, m); err != nil {
 		return err
 	}
-	exact, text := hashes.sums()
+	d, text := h.digest(), h.textSum()
+	t.digests[digestKey(m, seg)] = d
 	for _, rel := range e.foldersOf(seg) {
-		it := e.message(t.j, m, seg, rel, seg.Flags, exact)
-		it.size = size.n
-		t.add(it, offer{undated: seg.Arrival.IsZero(), bytes: seg.Next - seg.From, sum: text})
+		t.add(e.message(t.j, m, seg, rel, seg.Flags, d), offer{undated: seg.Arrival.IsZero(), bytes: seg.Next - seg.From, sum: text})
 	}
 	return nil
 }
@@ -143,7 +144,10 @@ func (t *twins) add(it *item, o offer) {
 
 // compare adds the twins in one user's Maildir to the results.
 func (t *twins) compare(ctx context.Context, top string, offers []*offer) error {
-	search := twinSearch{destination: t.destination, top: top}
+	search := twinSearch{destination: t.destination, layout: t.box}
+	if top != t.box.top { // converted mail is a Maildir++, but a copied Maildir may have any layout
+		search.layout, search.anyLayout = &mailbox{top: top}, slices.ContainsFunc(offers, func(o *offer) bool { return o.file != "" })
+	}
 	if err := search.run(ctx, offers); err != nil {
 		return err
 	}

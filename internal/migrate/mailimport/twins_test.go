@@ -229,6 +229,24 @@ func TestAnotherUsersCopyIsNoTwin(t *testing.T) {
 	wantTwins(t, o, 0, o.Dst, "a=1 b=1 m=1 n=1")
 }
 
+func TestInvisibleCopyIsNoTwin(t *testing.T) {
+	o := intoMaildir(t, "Inbox", mbox("x"))
+	must(t, os.Mkdir(o.Dst, 0o700))
+	imported(t, options(t, o.Src, o.Dst+"/Personal"))
+	wantTwins(t, o, 0, o.Dst, ".=1 Personal=1")
+}
+
+func TestFolderOfNestedLayoutIsComparedWithItsMaildir(t *testing.T) {
+	o := source(t, "cur/1:2,", mail("x"))
+	top := o.Dst
+	makeFolder(t, top)
+	o.Dst += "/Work"
+	imported(t, o)
+	refile(t, o.Dst, top+"/Job")
+	must(t, os.Remove(o.State))
+	wantTwins(t, o, 1, top, ".=0 Job=1 Work=0")
+}
+
 func TestUserNamedLikeAMaildirPart(t *testing.T) {
 	o := source(t, "new/cur/1:2,", mail("x"), "new/dovecot-uidlist", "3 V1 N1\n", "new/notes", "text")
 	for range 2 {

@@ -46,7 +46,8 @@ func (d *destination) moves(o *offer, l *mailmerge.Live) bool {
 // twinSearch compares the offers with one user's Maildir. It reads only the messages that a clue points to.
 type twinSearch struct {
 	destination
-	top string
+	layout    *mailbox // of the Maildir
+	anyLayout bool     // the mail server may show other folders too
 
 	dirs    map[string]bool            // of the Maildir
 	missing map[string]bool            // the keys of the offers that have neither their own copy nor a twin
@@ -88,7 +89,7 @@ func (s *twinSearch) run(ctx context.Context, offers []*offer) error {
 	}
 	for range mailmerge.MaxPasses {
 		var live mailmerge.Listing
-		if live, err = mailmerge.ListAccount(ctx, namesOnly{to}, s.top); err != nil {
+		if live, err = mailmerge.ListAccount(ctx, namesOnly{to}, s.layout.top); err != nil {
 			return err
 		}
 		s.dirs, s.found = live.Dirs, map[string]*mailmerge.Live{}
@@ -191,8 +192,11 @@ func (s *twinSearch) canStandFor(o *offer, l *mailmerge.Live) bool {
 	if s.owns(l) && (s.delete || !within(s.root, l.Path)) { // this run removes it, or it is another part of the source
 		return false
 	}
+	if hidden := !s.anyLayout && !s.layout.shows(l.Folder()); hidden && l.Folder() != o.folder {
+		return false
+	}
 	// As in a restore, mail in Trash is deleted. The journal keeps deleted mail from returning.
-	isTrash := func(folder string) bool { return mailmerge.IsTrashFolder(s.top, folder) }
+	isTrash := func(folder string) bool { return mailmerge.IsTrashFolder(s.layout.top, folder) }
 	return !isTrash(l.Folder()) || isTrash(o.folder) || s.imported(o) || s.moves(o, l)
 }
 
