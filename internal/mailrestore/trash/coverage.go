@@ -2,7 +2,6 @@ package trash
 
 import (
 	"bufio"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -134,20 +133,13 @@ func (g *Gaps) markUnopened(path string, _ error) error {
 	return nil
 }
 
-// readHead returns the start of a file, after gzip decompression.
-func readHead(f *os.File) (text string, compressed bool, _ error) {
-	buffered := bufio.NewReader(f)
-	magic, err := buffered.Peek(2)
-	if errors.Is(err, io.EOF) {
-		return "", false, nil
-	}
-	var r io.Reader = buffered
-	if compressed = string(magic) == "\x1f\x8b"; compressed {
-		r, err = gzip.NewReader(r)
-	}
+// readHead returns the start of a file's text.
+func readHead(f *os.File) (head string, compressed bool, _ error) {
+	text, err := mailmerge.Decompress(f)
 	if err != nil {
-		return "", compressed, err
+		return "", true, err
 	}
-	head, err := io.ReadAll(io.LimitReader(r, 4096))
-	return string(head), compressed, err
+	_, plain := text.(*bufio.Reader)
+	start, err := io.ReadAll(io.LimitReader(text, 4096))
+	return string(start), !plain, err
 }
