@@ -17,6 +17,9 @@ func excludes(dir objstore.Attr, uid uint32) bool {
 
 // checkAccess refuses mail for a directory that its reader cannot enter.
 func (p *Plan) checkAccess(ctx context.Context) error {
+	if p.Tree.Salvage { // it would have to guess the reader, and nobody can correct the owners on a failing disk
+		return nil
+	}
 	reader, known := systemUser(ctx, p.user)
 	if top := p.Tree.Top; known && top.Removed() && !p.exists(ctx, p.Account, ".") {
 		return checkEarlierOwner(top.Attr, reader)

@@ -191,3 +191,21 @@ func TestTwoMessagesWithOneNameAreKept(t *testing.T) {
 	report := live.rescue(lost)
 	live.want("kept", append(report.Delivered, report.Saved...), "/alice/cur/1:2,S", "/alice/rescued-1/new/1")
 }
+
+func TestMessageOfAnotherUserStopsNoMail(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	live.apply(objstore.SetAttr{Ino: live.dirAt("/alice/cur"), Set: objstore.SetUid, Uid: 5000})
+	lost := live.fork()
+	lost.apply(objstore.SetAttr{Ino: lost.appendTo("/alice/cur/1", "text"), Set: objstore.SetUid | objstore.SetMode, Uid: 1234, Mode: 0o644})
+	lost.put("/alice/cur/2")
+	live.want("delivered", live.rescue(lost).Delivered, "/alice/cur/1", "/alice/cur/2")
+}
+
+func TestMailOutsideAccountsIsDelivered(t *testing.T) {
+	live := newStore(t, "a")
+	live.put("/alice/cur/old")
+	lost := live.fork()
+	lost.put("/.public/.News/cur/1")
+	live.want("delivered", live.rescue(lost).Delivered, "/.public/.News/cur/1")
+}
