@@ -39,7 +39,8 @@ type Mirror struct {
 type mirrorPass struct {
 	Mirror
 	stager  stager
-	onStore bool // one sync covers the whole account; see stager
+	onStore bool     // one sync covers the whole account; see stager
+	subdirs []*entry // that the last pass has filled
 
 	mu    sync.Mutex
 	links map[inode]string // the first copy of each file that has several names
@@ -60,10 +61,7 @@ func (m Mirror) Run(ctx context.Context) error {
 	if err := uncached.Lstat(m.Src, &top.st); err != nil {
 		return at("lstat", m.Src, err)
 	}
-	if err := os.Mkdir(m.Dst, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	dst, err := os.OpenFile(m.Dst, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	dst, err := openOrMakeDir(m.Dst)
 	if err != nil {
 		return err
 	}
@@ -72,13 +70,58 @@ func (m Mirror) Run(ctx context.Context) error {
 	if p.onStore, err = p.stager.isOnStore(dst); err != nil {
 		return err
 	}
-	if err := errors.Join(dst.Chown(0, 0), dst.Chmod(0o700)); err != nil {
+	if err := keepForRoot(dst); err != nil {
 		return err
 	}
-	if err := p.dir(ctx, top); err != nil || m.Closed == nil || !p.onStore {
+	if err := p.dir(ctx, top, false); err != nil || m.Closed == nil {
+		return err
+	}
+	if err := p.finishDirs(top); err != nil || !p.onStore {
 		return err
 	}
 	return dst.Sync()
+}
+
+func openOrMakeDir(path string) (*os.File, error) {
+	if _, err := os.Lstat(path); err != nil {
+		if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+			return nil, err
+		}
+	}
+	return os.OpenFile(path, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+}
+
+// keepForRoot avoids needless changes, because each change of a directory waits for the store.
+func keepForRoot(dir *os.File) error {
+	var st unix.Stat_t
+	if unix.Fstat(int(dir.Fd()), &st) == nil && st.Uid == 0 && st.Gid == 0 && st.Mode&0o7777 == 0o700 {
+		return nil
+	}
+	return errors.Join(dir.Chown(0, 0), dir.Chmod(0o700))
+}
+
+// finishDirs gives the directories their attributes, several at a time. The top is last, because it keeps other users out.
+func (p *mirrorPass) finishDirs(top *entry) error {
+	var dirs errgroup.Group
+	dirs.SetLimit(batchParallel)
+	for _, e := range p.subdirs {
+		dirs.Go(func() error { return p.finishDir(e) })
+	}
+	if err := dirs.Wait(); err != nil {
+		return err
+	}
+	return p.finishDir(top)
+}
+
+func (p *mirrorPass) finishDir(e *entry) error {
+	a, err := e.attrs()
+	if err != nil {
+		return err
+	}
+	if err := a.apply(p.dst(e.rel), false, p.Refused); err != nil || p.onStore {
+		return err
+	}
+	return syncPath(p.dst(e.rel))
 }
 
 func (p *mirrorPass) dst(rel string) string { return filepath.Join(p.Dst, rel) }
@@ -108,7 +151,8 @@ func transient(dir *entry, d fs.DirEntry) bool {
 	return !d.Type().IsRegular() || strings.HasPrefix(name, maildir.TempPrefix) && slices.Contains([]string{maildir.DboxMails, maildir.MdboxStorage}, filepath.Base(dir.src))
 }
 
-func (p *mirrorPass) dir(ctx context.Context, e *entry) error {
+// dir updates the contents of a directory. The copy of a new one is empty.
+func (p *mirrorPass) dir(ctx context.Context, e *entry, isNew bool) error {
 	list, err := uncached.ReadDir(e.src)
 	if err != nil {
 		return err
@@ -116,9 +160,11 @@ func (p *mirrorPass) dir(ctx context.Context, e *entry) error {
 	e.isMaildir = HasMaildirParts(e.src)
 	list = slices.DeleteFunc(list, func(d fs.DirEntry) bool { return transient(e, d) })
 	messages := e.besideCur && maildir.IsPart(filepath.Base(e.src))
-	present, err := p.prune(p.dst(e.rel), list, messages)
-	if err != nil {
-		return err
+	var present map[string]bool
+	if !isNew {
+		if present, err = p.prune(p.dst(e.rel), list, messages); err != nil {
+			return err
+		}
 	}
 	files, running := errgroup.WithContext(ctx)
 	files.SetLimit(p.Workers)
@@ -139,17 +185,7 @@ func (p *mirrorPass) dir(ctx context.Context, e *entry) error {
 			err = p.excuse(p.child(ctx, e, d, false))
 		}
 	}
-	if err != nil || p.Closed == nil {
-		return err
-	}
-	a, err := e.attrs()
-	if err != nil {
-		return err
-	}
-	if err := a.apply(p.dst(e.rel), false, p.Refused); err != nil || p.onStore {
-		return err
-	}
-	return syncPath(p.dst(e.rel))
+	return err
 }
 
 // prune removes what a directory has beyond the wanted entries, and renames the messages whose
@@ -195,10 +231,14 @@ func (p *mirrorPass) child(ctx context.Context, parent *entry, d fs.DirEntry, me
 	case d.IsDir() != (e.kind == dirKind):
 		return fmt.Errorf("%s %w", e.src, errChanged)
 	case d.IsDir():
-		if err := os.Mkdir(p.dst(e.rel), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		err := os.Mkdir(p.dst(e.rel), 0o700)
+		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		return p.dir(ctx, e)
+		if p.Closed != nil {
+			p.subdirs = append(p.subdirs, e)
+		}
+		return p.dir(ctx, e, err == nil)
 	}
 	if e.st.Nlink > 1 && !p.isFirstName(e) {
 		return nil

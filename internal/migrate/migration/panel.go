@@ -12,8 +12,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/disk"
@@ -134,16 +136,7 @@ func removeOwnLink(link string) error {
 
 // findDeleted reports the moved accounts that the old side no longer leads to, or sets them aside.
 func (m *migration) findDeleted() error {
-	var deleted, native []string
-	err := m.walkStore(".", func(rel string) {
-		switch {
-		case m.hasMoved(rel):
-		case originOf(m.to(rel)) == m.from(rel):
-			deleted = append(deleted, rel)
-		case !exists(m.from(rel)) && exists(m.from(filepath.Dir(rel))):
-			native = append(native, rel)
-		}
-	})
+	deleted, native, err := m.listUnlinked()
 	if len(native) > 0 {
 		m.notice(fmt.Sprintf("%s only in the store, such as %s; remove any that belongs to a deleted user", plural.Count(len(native), "account or alias exists", "accounts or aliases exist"), native[0]))
 	}
@@ -166,6 +159,37 @@ func (m *migration) findDeleted() error {
 		}
 	}
 	return nil
+}
+
+// parallelLookups is how many accounts of the store are examined at a time. Each needs a round trip.
+const parallelLookups = 32
+
+// listUnlinked returns the store's accounts that the old side does not lead to: moved ones, and those that it lacks.
+func (m *migration) listUnlinked() (deleted, native []string, _ error) {
+	var mu sync.Mutex
+	add := func(list *[]string, rel string) {
+		mu.Lock()
+		defer mu.Unlock()
+		*list = append(*list, rel)
+	}
+	var lookups errgroup.Group
+	lookups.SetLimit(parallelLookups)
+	err := m.walkStore(".", func(rel string) {
+		lookups.Go(func() error {
+			switch {
+			case m.hasMoved(rel):
+			case originOf(m.to(rel)) == m.from(rel):
+				add(&deleted, rel)
+			case !exists(m.from(rel)) && exists(m.from(filepath.Dir(rel))):
+				add(&native, rel)
+			}
+			return nil
+		})
+	})
+	err = errors.Join(err, lookups.Wait())
+	slices.Sort(deleted)
+	slices.Sort(native)
+	return deleted, native, err
 }
 
 // walkStore visits the selected accounts and aliases of the store.

@@ -51,7 +51,11 @@ func (s *switchover) makeAccount(store mailimport.Store) error {
 		if err == nil {
 			err = os.Rename(visible, s.stage)
 		}
-		for left := visible; left != parent; left = filepath.Dir(left) {
+		left := dir
+		if err != nil {
+			left = visible
+		}
+		for ; left != parent; left = filepath.Dir(left) {
 			_ = unix.Rmdir(left) // it may be gone, and the next attempt can use it otherwise
 		}
 		if err != nil {
