@@ -9,7 +9,9 @@ import (
 	"sync"
 	"testing"
 
+	"pillarbox/internal/core/blocklist"
 	"pillarbox/objstore"
+	"pillarbox/objstore/compress"
 	"pillarbox/objstore/ec"
 )
 
@@ -134,5 +136,19 @@ func TestShardsConflict(t *testing.T) {
 		if got := shardsConflict(c.stored, c.offered); got != c.want {
 			t.Errorf("%s: conflict is %t", name, got)
 		}
+	}
+}
+
+func TestBlockListIsComparedByContents(t *testing.T) {
+	o := open(t, t.TempDir())
+	id := objstore.ChunkID{Ino: objstore.MakeIno(1, 5), Version: objstore.PooledVersion(1, 1, 1)}
+	first := bytes.Repeat([]byte("the first contents"), 10_000)
+	for _, codec := range []compress.Codec{compress.Base64, compress.None} {
+		require(t, o.PutBlocks(t.Context(), id, blocklist.Encode(nil, codec, first)))
+		other := append(bytes.Clone(first[:len(first)-1]), '!')
+		if err := o.PutBlocks(t.Context(), id, blocklist.Encode(nil, codec, other)); !errors.Is(err, objstore.ErrChunkConflict) {
+			t.Fatalf("put other contents: %v", err)
+		}
+		wantStoredChunk(t, o, id, first)
 	}
 }

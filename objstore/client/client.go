@@ -60,7 +60,7 @@ type OSD interface {
 	Sync(ctx context.Context, pg uint32) error
 	ReadChunk(ctx context.Context, pg uint32, id objstore.ChunkID, off uint32, p []byte) error
 	PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) error
-	// PutBlocks is PutChunk for the list of a compressed chunk. The list must not change, even after the call.
+	// PutBlocks is PutChunk for the list of a compressed chunk. After an error it may still read the list.
 	PutBlocks(ctx context.Context, id objstore.ChunkID, list []byte) error
 	ReadDirRange(ctx context.Context, pg uint32, r objstore.DirRange) (objstore.DirPage, error)
 	Trash(ctx context.Context, pg uint32, vol objstore.VolumeID, after objstore.TrashID, limit int) ([]objstore.TrashEntry, error)

@@ -7,10 +7,10 @@ import (
 	"pillarbox/osd/osdrpc/osdv1"
 )
 
-// lastingChunk is a request whose data never changes, so that gRPC may still read it after the call.
+// lastingChunk is a request whose data outlasts a failed call, so that gRPC needs no copy.
 type lastingChunk struct{ *osdv1.PutChunkRequest }
 
-// PutBlocks stores a compressed chunk. The list must not change, even after the call.
+// PutBlocks stores a compressed chunk. After an error it may still read the list.
 func (c *Conn) PutBlocks(ctx context.Context, id objstore.ChunkID, list []byte) error {
 	req := lastingChunk{&osdv1.PutChunkRequest{Id: chunkToWire(id), Data: list}}
 	return c.fail(ctx, c.linkFor(len(list)).Invoke(ctx, osdv1.OSD_PutBlocks_FullMethodName, req, new(osdv1.Done)))

@@ -28,10 +28,12 @@ func tableSize(length int) int {
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
-// Encode returns the list of a chunk of 1 to objstore.ChunkSize bytes.
-func Encode(codec compress.Codec, data []byte) []byte {
-	b := make([]byte, 0, lengthSize+tableSize(len(data))+len(data))
-	return appendBlocks(binary.LittleEndian.AppendUint32(b, uint32(len(data))), codec, data)
+// Encode returns the list of a chunk of 1 to objstore.ChunkSize bytes, in buf if that is large enough.
+func Encode(buf []byte, codec compress.Codec, data []byte) []byte {
+	if most := lengthSize + tableSize(len(data)) + len(data); cap(buf) < most {
+		buf = make([]byte, 0, most)
+	}
+	return appendBlocks(binary.LittleEndian.AppendUint32(buf[:0], uint32(len(data))), codec, data)
 }
 
 func appendBlocks(b []byte, codec compress.Codec, data []byte) []byte {

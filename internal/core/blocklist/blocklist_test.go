@@ -22,12 +22,12 @@ func sample() []byte {
 func TestBlocksAreReusedIfTheCodecHasThem(t *testing.T) {
 	data := sample()
 	for sent := range compress.Base64 + 1 {
-		c, err := Decode(Encode(sent, data))
+		c, err := Decode(Encode(nil, sent, data))
 		if err != nil || !bytes.Equal(c.Contents(), data) {
 			t.Fatalf("codec %d: the chunk differs: %v", sent, err)
 		}
 		for allowed := range compress.Base64 + 1 {
-			if want := min(sent, allowed); !bytes.Equal(c.AppendBlocks(nil, allowed), Encode(want, data)[lengthSize:]) {
+			if want := min(sent, allowed); !bytes.Equal(c.AppendBlocks(nil, allowed), Encode(nil, want, data)[lengthSize:]) {
 				t.Errorf("sent with codec %d and stored with %d: want the blocks of %d", sent, allowed, want)
 			}
 		}
@@ -35,7 +35,7 @@ func TestBlocksAreReusedIfTheCodecHasThem(t *testing.T) {
 }
 
 func TestDamageIsRefused(t *testing.T) {
-	list := Encode(compress.Base64, sample())
+	list := Encode(nil, compress.Base64, sample())
 	damaged := [][]byte{append(slices.Clone(list), 0)}
 	for at := 0; at < len(list); at += 1 + at/32*97 {
 		flipped := slices.Clone(list)
@@ -51,7 +51,7 @@ func TestDamageIsRefused(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	for codec := range compress.Base64 + 1 {
-		f.Add(Encode(codec, sample()[:700]))
+		f.Add(Encode(nil, codec, sample()[:700]))
 	}
 	f.Fuzz(func(t *testing.T, list []byte) {
 		if _, err := Decode(list); err != nil && !errors.Is(err, objstore.Corrupt) {

@@ -2,8 +2,7 @@ package chunkio
 
 import "sync"
 
-// bufferPool serves reads that may lose to another source, and so cannot use the caller's buffer.
-// Returning a buffer is optional.
+// bufferPool keeps buffers of any size. Returning a buffer is optional.
 type bufferPool struct {
 	free sync.Pool // of *[]byte
 }

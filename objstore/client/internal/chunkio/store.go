@@ -65,7 +65,8 @@ type Store struct {
 	lateWrites chan struct{} // a semaphore; see maxLateWrites
 	osds       osdTable
 	reads      readHistory
-	buffers    bufferPool
+	buffers    bufferPool // of reads that may lose to another source, and so cannot use the caller's buffer
+	lists      bufferPool // of compressed chunks
 	codes      ec.Codes
 	external   externalPools
 }

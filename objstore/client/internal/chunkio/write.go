@@ -32,6 +32,7 @@ type write struct {
 	reports  chan report
 	returned chan struct{}    // closed when the caller no longer receives reports
 	probeDue <-chan time.Time // nil until the write has its quorum
+	failed   bool             // an attempt has failed, so a connection may still be reading the chunk
 
 	refs atomic.Int32 // running senders
 	late atomic.Bool  // the write holds a slot of Store.lateWrites
@@ -115,7 +116,7 @@ func (w *write) record(r report) {
 	s := w.targets[r.target]
 	s.sending = !r.last
 	if r.err != nil {
-		s.err = r.err
+		s.err, w.failed = r.err, true
 		return
 	}
 	s.durable = true
@@ -208,6 +209,9 @@ func (w *write) finish(err error) {
 		}
 	}
 	w.unref()
+	if allReceived := !w.failed && !w.anySending(); allReceived && w.chunk.blockList {
+		w.store.lists.put(w.chunk.shards[0])
+	}
 }
 
 func (w *write) anySending() bool {

@@ -103,3 +103,19 @@ func TestReplicasReceiveCompressedBlocks(t *testing.T) {
 		t.Errorf("%d of %d bytes were sent", n, len(data))
 	}
 }
+
+func TestListInUseIsNotRecycled(t *testing.T) {
+	for name, failure := range map[string]error{"late write": nil, "failed attempt": objstore.NoSpace} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newFakeCluster(t, 3, replicated)
+			c.changeMap(enableCompression)
+			if c.osds[0].set(2*testSlow, nil); failure != nil {
+				c.osds[0].set(0, failure)
+			}
+			if err := c.put(randomData(100)); err != nil || cap(c.store.lists.get(0)) > 0 {
+				t.Errorf("%s: the list was recycled, or: %v", name, err)
+			}
+			time.Sleep(testSlow)
+		})
+	}
+}
