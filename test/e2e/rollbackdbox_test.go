@@ -2,11 +2,18 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
+	"maps"
 	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapclient"
 	"golang.org/x/sys/unix"
 
@@ -20,6 +27,8 @@ type dboxDamage struct {
 	script string
 	lost   string // the output of the first rollback, if "fresh" cannot return
 	rotate bool   // "fresh" is in m.2
+	// uncommitted makes the backup catch an append of the size of "fresh", which Dovecot then takes back.
+	uncommitted bool
 }
 
 const (
@@ -39,25 +48,28 @@ func TestRollbackOfDamagedMdbox(t *testing.T) {
 func TestRollbackOfEachMdboxDamage(t *testing.T) {
 	harness.Long(t)
 	rollBackDamaged(t, "mdbox", map[string]dboxDamage{
-		"with the indexes":     {script: "for f in * ../mailboxes/*/dbox-Mails/*; do echo pay us >$f; done", lost: namedByFile},
-		"ransomware":           {script: "echo pay us >m.1; mv m.1 m.1.locked", lost: namedByUID},
-		"encrypted copy":       {script: "rev m.1 >m.1.locked; rm m.1"},
-		"renamed":              {script: "mv m.1 m.1.locked"},
-		"renamed and noticed":  {script: "mv m.1 m.1.locked; resync"},
-		"moved":                {script: "mv m.1 ../../secret"},
-		"shifted":              {script: "tail -c +9 m.1 >rest; cat rest >m.1; rm rest"},
-		"old text":             {script: "sed -i 's/text of Work1/pay us Work1!/' m.1"},
-		"newer part":           {script: "printf %040d 0 | dd of=m.1 bs=1 seek=$old conv=notrunc", lost: namedByUID},
-		"older copy":           {script: "truncate -s $old m.1", lost: namedByUID},
-		"newer file":           {script: "echo pay us >m.2", lost: namedByUID, rotate: true},
-		"newer file deleted":   {script: "rm m.2", rotate: true},
-		"deleted and noticed":  {script: "rm m.1; resync"},
-		"deleted for good":     {script: `rm m.2; pillarbox trash purge --yes "$home"`, lost: namedByUID, rotate: true},
-		"expunged and purged":  {script: "doveadm expunge mailbox INBOX subject fresh; doveadm purge"},
-		"purged":               {script: "doveadm purge"},
-		"the storage":          {script: "cd ..; rm -r storage"},
-		"the whole mdbox":      {script: "cd ../..; rm -r mdbox"},
-		"an interrupted start": {script: "mv m.1 m.1.7.broken; cp -p m.1.7.broken m.1001"},
+		"with the indexes":       {script: "for f in * ../mailboxes/*/dbox-Mails/*; do echo pay us >$f; done", lost: namedByFile},
+		"ransomware":             {script: "echo pay us >m.1; mv m.1 m.1.locked", lost: namedByUID},
+		"encrypted copy":         {script: "rev m.1 >m.1.locked; rm m.1"},
+		"renamed":                {script: "mv m.1 m.1.locked"},
+		"renamed and noticed":    {script: "mv m.1 m.1.locked; resync"},
+		"moved":                  {script: "mv m.1 ../../secret"},
+		"shifted":                {script: "tail -c +9 m.1 >rest; cat rest >m.1; rm rest"},
+		"old text":               {script: "sed -i 's/text of Work1/pay us Work1!/' m.1"},
+		"newer part":             {script: "printf %040d 0 | dd of=m.1 bs=1 seek=$old conv=notrunc", lost: namedByUID},
+		"older copy":             {script: "truncate -s $old m.1", lost: namedByUID},
+		"older copy and noticed": {script: "truncate -s $old m.1; resync", lost: namedByFile},
+		"gone and noticed":       {script: `rm m.2; pillarbox trash purge --yes "$home"; resync`, lost: namedByFile, rotate: true},
+		"append taken back":      {script: "true", uncommitted: true},
+		"newer file":             {script: "echo pay us >m.2", lost: namedByUID, rotate: true},
+		"newer file deleted":     {script: "rm m.2", rotate: true},
+		"deleted and noticed":    {script: "rm m.1; resync"},
+		"deleted for good":       {script: `rm m.2; pillarbox trash purge --yes "$home"`, lost: namedByUID, rotate: true},
+		"expunged and purged":    {script: "doveadm expunge mailbox INBOX subject fresh; doveadm purge"},
+		"purged":                 {script: "doveadm purge"},
+		"the storage":            {script: "cd ..; rm -r storage"},
+		"the whole mdbox":        {script: "cd ../..; rm -r mdbox"},
+		"an interrupted start":   {script: "mv m.1 m.1.7.broken; cp -p m.1.7.broken m.1001"},
 	})
 }
 
@@ -90,9 +102,15 @@ func (s backedUpSite) rollsBackDamage(t *testing.T, format string, c dboxDamage)
 	if format == "mdbox" {
 		dir = u.home + "/mdbox/storage"
 	}
-	s.backUp(t)
-	args := s.command("rollback", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
 	old, _ := os.ReadFile(dir + "/m.1")
+	if c.uncommitted {
+		text := strings.ReplaceAll(string(note("stale")), "\r", "")
+		write(t, dir+"/m.1", fmt.Sprintf("%s\x01\x02N          %016X\n%s\n\x01\x03\nR6b40e4d0\nV21\nG%032d\nBINBOX\n\n", old, len(text), text, 1), 0o600)
+	}
+	if s.backUp(t); c.uncommitted {
+		ok(t, "taking the append back", os.Truncate(dir+"/m.1", int64(len(old))))
+	}
+	args := s.command("rollback", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
 	if c.rotate { // Dovecot skips a locked file
 		lockFile(t, dir+"/m.1", func() {
 			ok(t, "new mail", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return appendMessage(c, note("fresh")) }))
@@ -133,4 +151,60 @@ func lockFile(t *testing.T, path string, fn func()) {
 	ok(t, "locking", unix.Flock(int(f.Fd()), unix.LOCK_EX))
 	fn()
 	ok(t, "closing", f.Close())
+}
+
+// TestRollbackOfMdboxWithDovecot24 also has a namespace prefix.
+func TestRollbackOfMdboxWithDovecot24(t *testing.T) {
+	harness.Long(t)
+	layout := tableLayouts[slices.IndexFunc(tableLayouts, func(l tableLayout) bool { return l.name == "mdbox" })]
+	c := &tableCell{tableSite: newTableSite(t, layout, true), t: t, source: "backup", user: "alice@example.org"}
+	c.home = c.store.account(t, "example.org", "alice", vmailID)
+	c.session = c.dovecot.login(t, c.user, nil)
+	c.dovecot.expected = regexp.MustCompile(`rebuilding indexes|fscking index|Ignoring old|IMAP session state is inconsistent`)
+	ok(t, "CREATE", c.session.Create(c.name("Work"), nil).Wait())
+	c.add("INBOX", "old", imap.FlagSeen)
+	source := c.protect()[1:]
+	argv := slices.Concat(c.program, []string{"rollback", "--yes", "--at", time.Now().Format(time.RFC3339Nano), "--dovecot-conf", c.dovecot.conf}, source, []string{c.home})
+	c.add("INBOX", "fresh", imap.FlagAnswered)
+	c.add("Work", "deleted1")
+	c.add("Work", "deleted2")
+	want := c.view()
+	c.expunge("Work")
+	must(t, 0, "dd", "if=/dev/zero", "of="+c.home+"/mdbox/storage/m.1", "bs=60", "count=1", "conv=notrunc")
+
+	out := must(t, 0, append([]string{"env", "TMPDIR=" + c.store.base + "/temp"}, argv...)...)
+	if c.session = c.dovecot.login(t, c.user, nil); !maps.Equal(c.view(), want) {
+		t.Errorf("the user has\n%q, want\n%q, after:\n%s", c.view(), want, out)
+	}
+}
+
+// TestGrownSiteRepairsMdbox rolls back on one host while the other delivers.
+func TestGrownSiteRepairsMdbox(t *testing.T) {
+	harness.Long(t)
+	g := startGrownSite(t.Context(), t, grownOptions{directLinks: true})
+	s1, s2 := g.servers["s1"], g.servers["s2"]
+	for round := range 2 {
+		g.wantBackup()
+		at := time.Now().Format(time.RFC3339Nano)
+		files, err := filepath.Glob(s2.home(mdboxUser) + "/mdbox/storage/m.*[0-9]")
+		ok(t, "listing the storage", err)
+		g.deliver("s2", mdboxUser, smallLetter, largeLetter)
+		for _, file := range files { // in the text of its first message
+			must(t, 0, "sh", "-ec", `printf pay | dd of="$0" bs=1 seek=60 conv=notrunc`, file)
+		}
+		var out string
+		done := make(chan error, 1)
+		go func() {
+			var err error
+			out, err = g.Try("s1", g.withAccess("rollback", "--yes", "--at", at, "--from", g.backups, "--dovecot-conf", s1.dovecot.conf, s1.home(mdboxUser))...)
+			done <- err
+		}()
+		for len(done) == 0 {
+			g.deliver("s2", mdboxUser, smallLetter)
+		}
+		if err := <-done; err != nil || strings.Count(out, "repaired ") != len(files) {
+			t.Fatalf("the rollback must repair %d files: %v\n%s", len(files), err, out)
+		}
+		g.wantAllMail(fmt.Sprint("after rollback ", round))
+	}
 }

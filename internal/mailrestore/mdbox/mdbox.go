@@ -30,11 +30,12 @@ type Storage struct {
 	Path  string                // of the live directory, which may be missing
 	Trash []objstore.TrashEntry // the account's deletions since the backup
 	Since time.Time             // mail that was deleted earlier stays deleted
-	Map   func(context.Context) ([]doveadm.Place, error)
+	Map   func(context.Context) (doveadm.Map, error)
 
 	Dir     objstore.Ino             // in the backup
 	Earlier map[string]objstore.Attr // its files, by name
 	Copy    *os.Root                 // a local copy of the backup's whole mdbox
+	Mapped  doveadm.Map              // its map
 	Shown   map[string]bool          // the GUIDs in the backup's folders
 }
 

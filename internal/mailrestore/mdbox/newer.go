@@ -19,6 +19,7 @@ func (v *Survey) isNewer(f *file, r dboxfile.Record) bool {
 }
 
 // Doubtful returns the paths of the damaged and the lost files that may have had newer mail whose text is gone.
+// It returns that of the directory if the map has lost more newer messages than the remains have.
 func (v *Survey) Doubtful() (paths []string) {
 	for _, id := range slices.Sorted(maps.Keys(v.earlier)) {
 		earlier, remains := v.earlier[id], v.remains[id]
@@ -28,7 +29,24 @@ func (v *Survey) Doubtful() (paths []string) {
 			paths = append(paths, filepath.Join(v.Path, remains[len(remains)-1].name))
 		}
 	}
+	if len(paths) == 0 && v.gone > v.newerInRemains() {
+		return []string{v.Path}
+	}
 	return paths
+}
+
+// newerInRemains also counts older messages that a purge or a repair has copied, because the map may have numbered those again.
+func (v *Survey) newerInRemains() (n int) {
+	for id, files := range v.remains {
+		for _, f := range files {
+			for _, r := range f.Records {
+				if len(v.earlier[id].withGUID(r.GUID())) == 0 {
+					n++
+				}
+			}
+		}
+	}
+	return n
 }
 
 // continues reports whether a live file, which may be nil, has grown from the backup's.

@@ -3,8 +3,6 @@ package mdbox
 import (
 	"context"
 	"errors"
-	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"slices"
@@ -24,8 +22,6 @@ const (
 	// idGap keeps the number of a new file away from those that deliveries take until the rebuild.
 	idGap     = 1000
 	lockRetry = 50 * time.Millisecond
-	// lossMark is an empty file. It stands for lost messages of which nothing else remains, so that a repeated rollback fails too.
-	lossMark = "m.0" + dboxfile.BrokenSuffix
 )
 
 // WhileLocked keeps deliveries from appending to the storage files, so that they create new ones. Otherwise
@@ -86,25 +82,13 @@ func (v *Survey) Repair(ctx context.Context) (lost bool, _ error) {
 			if len(records) == 0 {
 				continue
 			}
-			if err := v.create(ctx, dir, nameOf(next+uint32(i)), func(w io.Writer) error { return dboxfile.Write(w, time.Now(), records) }); err != nil {
-				return err
-			}
-		}
-		if lost && len(v.Doubtful()) == 0 {
-			if err := v.markLoss(ctx, dir); err != nil {
+			if err := v.create(ctx, dir, nameOf(next+uint32(i)), records); err != nil {
 				return err
 			}
 		}
 		return dir.Sync(ctx)
 	})
 	return lost, err
-}
-
-func (v *Survey) markLoss(ctx context.Context, dir mailmerge.Dir) error {
-	if err := dir.Remove(ctx, lossMark); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return v.create(ctx, dir, lossMark, func(io.Writer) error { return nil })
 }
 
 func (v *Survey) highestID() (highest uint32) {
@@ -157,7 +141,7 @@ func (v *Survey) recordOf(p doveadm.Place, taken map[string]bool) (dboxfile.Reco
 }
 
 // create gives a new file the owner and the rights of the directory.
-func (v *Survey) create(ctx context.Context, dir mailmerge.Dir, name string, write func(io.Writer) error) error {
+func (v *Survey) create(ctx context.Context, dir mailmerge.Dir, name string, records []dboxfile.Record) error {
 	like, err := onmount.Lstat(v.Path)
 	if err != nil {
 		return err
@@ -168,7 +152,8 @@ func (v *Survey) create(ctx context.Context, dir mailmerge.Dir, name string, wri
 		return err
 	}
 	defer out.Close()
-	if err := write(&appender{write: func(p []byte, offset uint64) error { return out.Write(ctx, p, offset) }}); err != nil {
+	to := &appender{write: func(p []byte, offset uint64) error { return out.Write(ctx, p, offset) }}
+	if err := dboxfile.Write(to, time.Now(), records); err != nil {
 		return err
 	} else if err := out.Finish(ctx); err != nil {
 		return err

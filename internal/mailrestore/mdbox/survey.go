@@ -23,6 +23,7 @@ import (
 type Survey struct {
 	*Storage
 	places map[uint32][]doveadm.Place // by file
+	gone   int                        // the newer messages that have left the map
 
 	usable   map[uint32]*file   // the live files without damage; nil if unchanged
 	damaged  []*file            // the other live files
@@ -40,11 +41,12 @@ func (s *Storage) Survey(ctx context.Context) (*Survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	places, err := s.Map(ctx)
+	index, err := s.Map(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range places {
+	v.gone = index.GoneSince(s.Mapped)
+	for _, p := range index.Places {
 		if v.places[p.File] = append(v.places[p.File], p); len(v.places[p.File]) == 1 {
 			names = append(names, nameOf(p.File))
 		}

@@ -61,12 +61,15 @@ func (d *dboxMerge) reportFiles(action snapshot.Action, paths []string) {
 	}
 }
 
-// storage reads the backup's listing and the trash.
+// storage reads the backup's listing and map, and the trash.
 func (d *dboxMerge) storage(ctx context.Context, rd *reader) (*mdbox.Storage, error) {
 	s := &mdbox.Storage{Mount: d.Mount, Path: filepath.Join(d.box.Path, maildir.MdboxStorage), Since: d.r.opt.At, Earlier: map[string]objstore.Attr{}}
-	s.Map = func(ctx context.Context) ([]doveadm.Place, error) { return d.live.MdboxMap(ctx, s.Path) }
+	s.Map = func(ctx context.Context) (doveadm.Map, error) { return d.live.MdboxMap(ctx, s.Path) }
 	dir, err := rd.fs.Lookup(ctx, d.box.Top, maildir.MdboxStorage)
 	if s.Dir = dir.Ino; err != nil {
+		return nil, err
+	}
+	if s.Mapped, err = d.staged.MdboxMap(ctx, filepath.Join(d.dir, maildir.MdboxStorage)); err != nil {
 		return nil, err
 	}
 	for e, err := range objstore.Entries(ctx, rd.fs, dir.Ino) {
