@@ -177,7 +177,7 @@ func (m *migration) listUnlinked() (deleted, native []string, _ error) {
 	err := m.walkStore(".", func(rel string) {
 		lookups.Go(func() error {
 			switch {
-			case m.hasMoved(rel):
+			case m.hasMoved(rel), !isLink(m.to(rel)) && !isDir(m.to(rel)):
 			case originOf(m.to(rel)) == m.from(rel):
 				add(&deleted, rel)
 			case !exists(m.from(rel)) && exists(m.from(filepath.Dir(rel))):
@@ -192,15 +192,12 @@ func (m *migration) listUnlinked() (deleted, native []string, _ error) {
 	return deleted, native, err
 }
 
-// walkStore visits the selected accounts and aliases of the store.
+// walkStore visits the selected accounts, aliases and files of the store. It examines only the entries above the accounts.
 func (m *migration) walkStore(dir string, visit func(rel string)) error {
 	return eachEntry(m.to(dir), func(name string) error {
 		switch rel := filepath.Join(dir, name); {
 		case strings.HasPrefix(name, ownPrefix) || !m.selects(rel):
-		case isLink(m.to(rel)):
-			visit(rel)
-		case !isDir(m.to(rel)):
-		case !m.aboveAccounts(rel) || originOf(m.to(rel)) != "":
+		case !m.aboveAccounts(rel) || !isDir(m.to(rel)) || originOf(m.to(rel)) != "":
 			visit(rel)
 		default:
 			return m.walkStore(rel, visit)
