@@ -22,9 +22,10 @@ const (
 	batchFiles = 1024
 	batchBytes = 32 << 20
 
-	// copiers is high because a copy mostly waits for round trips. The size of its batch bounds the memory.
-	copiers = 256
-	// workers is for other calls, each of which may need megabytes.
+	// readers is high because a read mostly waits for round trips. The size of its batch bounds the memory.
+	readers = 256
+	// workers is for other calls. Without a delegation, the changes of an account wait in one queue, and a
+	// longer one would delay its deliveries and time out.
 	workers = 32
 
 	// maxLockTime is how long deliveries wait for a folder's lock, apart from the update of its UID list.
@@ -33,7 +34,7 @@ const (
 
 // Batches divides files into those that are copied and synced together. The first batch is small, so that mail appears early.
 func Batches[T any](files []T, size func(T) uint64) (batches [][]T) {
-	for most := copiers; len(files) > 0; most = min(4*most, batchFiles) {
+	for most := readers; len(files) > 0; most = min(4*most, batchFiles) {
 		n := 0
 		for sum := uint64(0); n < min(len(files), most) && sum < batchBytes; n++ {
 			sum += size(files[n])
@@ -46,8 +47,8 @@ func Batches[T any](files []T, size func(T) uint64) (batches [][]T) {
 // InParallel calls fn for several files at a time.
 func InParallel[T any](files []T, fn func(T)) { inParallel(workers, files, fn) }
 
-// InBatch is InParallel for reading or writing one of Batches.
-func InBatch[T any](batch []T, fn func(T)) { inParallel(copiers, batch, fn) }
+// ReadBatch is InParallel for calls that only read the files of one of Batches.
+func ReadBatch[T any](batch []T, fn func(T)) { inParallel(readers, batch, fn) }
 
 func inParallel[T any](most int, files []T, fn func(T)) {
 	var calls errgroup.Group
@@ -97,12 +98,12 @@ func failAll(messages []*Message, err error) {
 }
 
 func (f *Folder) addTo(ctx context.Context, dir Dir, messages []*Message) error {
-	InBatch(messages, func(m *Message) { // first, because each read from the same account would end a batch of writes
+	ReadBatch(messages, func(m *Message) { // first, because each read from the same account would end a batch of writes
 		if m.Err = context.Cause(ctx); m.Err == nil && isRegular(m.Attr) && m.Attr.Size <= objstore.ResidentMax {
 			m.Err = m.load(ctx)
 		}
 	})
-	InBatch(messages, func(m *Message) {
+	InParallel(messages, func(m *Message) {
 		if m.Err = cmp.Or(m.Err, context.Cause(ctx)); m.Err == nil && isRegular(m.Attr) {
 			m.staged, m.Err = m.Stage(ctx, dir)
 			m.text = nil

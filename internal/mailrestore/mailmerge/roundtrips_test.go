@@ -74,7 +74,7 @@ func TestUsedFolderTakesFewRoundTrips(t *testing.T) {
 				t.Fatal(m.Err)
 			}
 		}
-		const want = 3 + 1 + 4 + 1 // read, copy, replace the UID list, sync
+		const want = 3 + 7 + 4 + 1 // read, copy 32 at a time, replace the UID list, sync
 		if got := int(time.Since(began) / roundTrip); got != want {
 			t.Errorf("200 messages take %d round trips in a row, want %d", got, want)
 		}

@@ -138,7 +138,7 @@ func (p *Plan) copyBatch(ctx context.Context, batch []*job) (unsynced map[string
 			others = append(others, j)
 		}
 	}
-	mailmerge.InBatch(others, func(j *job) {
+	mailmerge.InParallel(others, func(j *job) {
 		if j.err = p.CopyFile(ctx, j.File, j.dir, j.name); errors.Is(j.err, unix.EEXIST) && j.conflicts() {
 			j.err = errDboxConflict // a delivery has taken the name since the plan
 		}

@@ -86,7 +86,7 @@ func (p *Plan) maildirAmount() (sum quota.Amount) {
 // readSources reads each message to its end.
 func (p *Plan) readSources(ctx context.Context) {
 	for _, batch := range mailmerge.Batches(p.mail(), func(j *job) uint64 { return j.Attr.Size }) {
-		mailmerge.InBatch(batch, func(j *job) {
+		mailmerge.ReadBatch(batch, func(j *job) {
 			j.err = j.Offer().EachRun(ctx, func(data []byte, off uint64) error {
 				if header := data[:min(len(data), maxCryptHeader)]; off == 0 && maildir.IsMessagePath(j.Path()) && bytes.Contains(header, []byte(cryptMagic)) {
 					j.header = bytes.Clone(header)

@@ -38,7 +38,7 @@ func (e *exporter) copyFiles(ctx context.Context, dir mailmerge.Dir, batch []*it
 	if err := cmp.Or(context.Cause(ctx), e.from.Prefetch(ctx, inodes), e.checkLock()); err != nil {
 		return err
 	}
-	mailmerge.InBatch(batch, func(it *item) {
+	mailmerge.InParallel(batch, func(it *item) {
 		if it.err = context.Cause(ctx); it.err == nil {
 			it.staged, it.err = mailmerge.File{From: e.from, Name: filepath.Base(it.path), Attr: it.attr}.Stage(ctx, dir)
 		}
