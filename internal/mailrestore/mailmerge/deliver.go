@@ -103,12 +103,18 @@ func (f *Folder) addTo(ctx context.Context, dir Dir, messages []*Message) error 
 			m.Err = m.load(ctx)
 		}
 	})
-	InParallel(messages, func(m *Message) {
+	stage := func(m *Message) {
 		if m.Err = cmp.Or(m.Err, context.Cause(ctx)); m.Err == nil && isRegular(m.Attr) {
 			m.staged, m.Err = m.Stage(ctx, dir)
 			m.text = nil
 		}
-	})
+	}
+	// A mount takes up a delegation only while none of the account's changes is in flight, and without one
+	// each change takes its own round trip. So the first copy runs alone, and each wave ends before the next.
+	stage(messages[0])
+	for wave := range slices.Chunk(messages[1:], workers) {
+		InParallel(wave, stage)
+	}
 	ready := slices.DeleteFunc(slices.Clone(messages), func(m *Message) bool { return m.Err != nil })
 	if len(ready) == 0 {
 		return nil

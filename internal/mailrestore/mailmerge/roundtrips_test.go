@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,7 +22,10 @@ func trips(n time.Duration) error {
 }
 
 // distant is a folder with a UID list. It waits where a cluster's mount waits for an OSD.
-type distant struct{ Target }
+type distant struct {
+	Target
+	dir distantDir
+}
 
 func (distant) Root() string { return "/" }
 
@@ -32,9 +36,9 @@ func (distant) Stat(_ context.Context, file string) (*objstore.Attr, error) {
 	return nil, nil
 }
 
-func (distant) Read(context.Context, string, int64) (string, error)          { return "3 V1 N1\n", nil }
-func (distant) Change(_ context.Context, _ string, fn func(Dir) error) error { return fn(distantDir{}) }
-func (distant) WithLock(_ context.Context, _ string, fn func() error) error  { return fn() }
+func (distant) Read(context.Context, string, int64) (string, error)            { return "3 V1 N1\n", nil }
+func (d distant) Change(_ context.Context, _ string, fn func(Dir) error) error { return fn(d.dir) }
+func (distant) WithLock(_ context.Context, _ string, fn func() error) error    { return fn() }
 
 type distantSource struct{ Source }
 
@@ -42,9 +46,18 @@ func (distantSource) Read(_ context.Context, _ objstore.Ino, _, length uint64) (
 	return make([]byte, length), trips(3) // the attributes, the extents and the body
 }
 
-type distantDir struct{ Dir }
+// distantDir is on a mount without the delegation. That sends one change at a time until none is waiting.
+type distantDir struct {
+	Dir
+	delegated *atomic.Bool
+	waiting   *atomic.Int64
+}
 
-func (distantDir) Stage(context.Context, string, objstore.Attr) (NewFile, error) {
+func (d distantDir) Stage(context.Context, string, objstore.Attr) (NewFile, error) {
+	if !d.delegated.Load() {
+		_ = trips(time.Duration(d.waiting.Add(1))) // it cannot fail
+		d.delegated.Store(d.waiting.Add(-1) == 0)
+	}
 	return distantFile{}, nil
 }
 func (distantDir) Remove(context.Context, string) error         { return nil }
@@ -65,7 +78,7 @@ func TestUsedFolderTakesFewRoundTrips(t *testing.T) {
 		for i := range messages {
 			messages[i] = &Message{Part: "cur", File: File{From: distantSource{}, Name: fmt.Sprint(i), Attr: objstore.Attr{Mode: objstore.ModeRegular, Size: 5000}}}
 		}
-		folder, began := NewFolder(distant{}, "/alice", false), time.Now()
+		folder, began := NewFolder(distant{dir: distantDir{delegated: new(atomic.Bool), waiting: new(atomic.Int64)}}, "/alice", false), time.Now()
 		for _, batch := range Batches(messages, func(m *Message) uint64 { return m.Attr.Size }) {
 			folder.Add(t.Context(), batch)
 		}
@@ -74,7 +87,7 @@ func TestUsedFolderTakesFewRoundTrips(t *testing.T) {
 				t.Fatal(m.Err)
 			}
 		}
-		const want = 3 + 7 + 4 + 1 // read, copy 32 at a time, replace the UID list, sync
+		const want = 3 + 2 + 7 + 4 + 1 // read, get the delegation with one copy, copy 32 at a time, replace the UID list, sync
 		if got := int(time.Since(began) / roundTrip); got != want {
 			t.Errorf("200 messages take %d round trips in a row, want %d", got, want)
 		}
