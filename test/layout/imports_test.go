@@ -15,7 +15,7 @@ import (
 var layers = [][]string{
 	{"objstore", "guard", "mon/pki", "mon/monapi", "mon/balance", "mon/healthcode", "fusefs/caller", "internal", "docs"},
 	{"objstore/client", "objstore/seal", "objstore/pool", "objstore/s3", "objstore/ship", "objstore/keep", "objstore/pack", "objstore/tier", "objstore/internal/upload", "internal/core/simpool", "internal/core/bodycopy"},
-	{"osd", "mon", "cachefs", "internal/core/filecopy", "fusefs/fence", "internal/mailrestore/mailmerge", "internal/mailrestore/lockfile", "internal/mailrestore/direct"},
+	{"osd", "mon", "cachefs", "internal/core/filecopy", "fusefs/fence"},
 	{"osd/osdrpc", "mon/monrpc", "mon/member", "fusefs"},
 	{"cachefs/stack"},
 	{

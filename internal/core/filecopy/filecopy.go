@@ -4,11 +4,11 @@ package filecopy
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io"
 	"strings"
 
 	"pillarbox/cachefs"
-	"pillarbox/internal/mailrestore/direct"
-	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/objstore"
 )
 
@@ -20,10 +20,7 @@ func Unnamed(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cache
 	if err != nil {
 		return nil, err
 	}
-	err = mailmerge.File{From: direct.Source{FS: from}, Attr: src}.EachRun(ctx, func(data []byte, off uint64) error {
-		_, err := out.Write(ctx, data, off, cachefs.WriteOptions{})
-		return cmp.Or(err, ctx.Err()) // a read of cached data would not notice the end of ctx
-	})
+	err = copyData(ctx, from, src, out)
 	if err == nil {
 		err = copyAttrs(ctx, from, src, to, out.Ino())
 	}
@@ -35,6 +32,37 @@ func Unnamed(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cache
 		return nil, err
 	}
 	return out, nil
+}
+
+// copyData leaves out holes. It stops when ctx ends, which a read of cached data would not notice.
+func copyData(ctx context.Context, fs *cachefs.FS, src objstore.Attr, out *cachefs.Handle) error {
+	in, err := fs.Open(ctx, src.Ino)
+	if err != nil {
+		return err
+	}
+	defer in.Release()
+	buf := make([]byte, min(src.Size, objstore.ChunkSize))
+	for off, hole := uint64(0), uint64(0); ctx.Err() == nil; {
+		if off == hole {
+			if off, err = in.Seek(ctx, off, false); err == nil {
+				hole, err = in.Seek(ctx, off, true)
+			}
+		}
+		if errors.Is(err, cachefs.ErrNoData) || err == nil && off >= src.Size {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		piece := buf[:min(uint64(len(buf)), hole-off, src.Size-off)]
+		if n, err := in.Read(ctx, piece, off); err != nil || n < len(piece) {
+			return cmp.Or(err, io.ErrUnexpectedEOF)
+		}
+		if _, err := out.Write(ctx, piece, off, cachefs.WriteOptions{}); err != nil {
+			return err
+		}
+		off += uint64(len(piece))
+	}
+	return ctx.Err()
 }
 
 func copyAttrs(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cachefs.FS, dst objstore.Ino) error {
