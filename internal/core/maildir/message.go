@@ -22,7 +22,7 @@ func IsMaildirMessage(dir, name string) bool { return dir != DboxMails && IsMess
 func IsMessagePath(path string) bool { return IsMessage(lastTwo(path)) }
 
 // IsMdboxFile reports whether a file in a directory of this name holds mdbox messages. The rule is frozen.
-func IsMdboxFile(dir, name string) bool { return dir == MdboxStorage && isNumbered(name, "m.") }
+func IsMdboxFile(dir, name string) bool { return dir == MdboxStorage && isNumbered(name, MdboxPrefix) }
 
 // IsDboxFile reports whether a path is that of mail in sdbox or mdbox, Dovecot's alternatives to Maildir.
 func IsDboxFile(path string) bool {

@@ -45,6 +45,7 @@ const (
 const (
 	FlagsMark        = ":2,"    // separates a message's unique name from its flags
 	SdboxPrefix      = "u."     // precedes a message's UID
+	MdboxPrefix      = "m."     // precedes the number of a storage file
 	TempPrefix       = ".temp." // Dovecot removes old files with this prefix
 	LockSuffix       = ".lock"
 	RotatedLogSuffix = ".log.2"

@@ -18,6 +18,7 @@ import (
 	"strconv"
 	"time"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/internal/mailserver/doveadm"
@@ -70,7 +71,7 @@ func (f *file) withGUID(guid string) []dboxfile.Record {
 	return f.byGUID[guid]
 }
 
-var numbered = regexp.MustCompile(`^m\.(\d+)`)
+var numbered = regexp.MustCompile("^" + regexp.QuoteMeta(maildir.MdboxPrefix) + `(\d+)`)
 
 // idOf also takes a name that has gained a suffix.
 func idOf(name string) (id uint32, found bool) {
@@ -82,4 +83,4 @@ func idOf(name string) (id uint32, found bool) {
 	return uint32(n), err == nil
 }
 
-func nameOf(id uint32) string { return fmt.Sprint("m.", id) }
+func nameOf(id uint32) string { return fmt.Sprint(maildir.MdboxPrefix, id) }
