@@ -146,6 +146,7 @@ func (c *conversion) submit(e *entry, it *item, m *mboxFile, bytes int64) error 
 		c.labelled[key] = true
 	}
 	c.inSource(it.rel)
+	c.inSource(slotOf(it.rel))
 	m.users.Add(1)
 	err := c.pool.do(func(b *buffers) error { return c.count(bytes, errors.Join(c.job(it, b), m.release())) })
 	if err != nil {

@@ -28,9 +28,7 @@ func (r *run) inSource(rel string) {
 // extras finds what earlier runs imported and the source no longer has.
 type extras struct {
 	*run
-	folder  string            // whose messages are in renamed
-	renamed map[string]string // paths by unique name
-	emptied map[string]bool   // directories
+	emptied map[string]bool // directories
 }
 
 // handleExtras reports or removes the extra files. It needs a complete pass over the
@@ -39,6 +37,7 @@ func (r *run) handleExtras(ctx context.Context) error {
 	if !r.j.resumed || r.rep.Failed > 0 {
 		return nil
 	}
+	r.reflagged.forget()
 	x := &extras{run: r, emptied: map[string]bool{}}
 	err := r.j.eachEarlier(func(rel string, rec record) error {
 		switch {
@@ -68,7 +67,9 @@ func (x *extras) file(rel string, rec record) error {
 	found := rel
 	err := unix.Lstat(x.dst(rel), &st)
 	if errors.Is(err, unix.ENOENT) {
-		if found = x.renamedTo(rel); found != "" {
+		if found = x.renamedTo(rel); found != "" && x.standsForCurrent(found) {
+			return nil
+		} else if found != "" {
 			err = unix.Lstat(x.dst(found), &st)
 		}
 	}
@@ -107,22 +108,22 @@ func (x *extras) file(rel string, rec record) error {
 	return x.j.add('F', rel, changed, removedSize, 0, 0) // the source may use the name again
 }
 
-// renamedTo finds a message whose flags a mail server has changed in the destination.
+// renamedTo finds a message whose flags a mail server has changed in the destination. Dovecot may leave it in new.
 func (x *extras) renamedTo(rel string) string {
 	if !maildir.IsMessagePart(filepath.Base(filepath.Dir(rel))) {
 		return ""
 	}
-	if folder := filepath.Dir(filepath.Dir(rel)); folder != x.folder {
-		x.folder, x.renamed = folder, map[string]string{}
-		list, _ := os.ReadDir(x.dst(folder + "/cur")) // a missing folder has no messages
-		for _, d := range list {
-			path := filepath.Join(folder, "cur", d.Name())
-			if known, imported := x.j.file(path); !x.current[keyOf(path)] && (!imported || known.size == removedSize) {
-				x.renamed[uniqueName(path)] = path
-			}
+	for _, path := range x.namesakes(rel) {
+		if !x.current[keyOf(path)] && !x.j.has(path) {
+			return path
 		}
 	}
-	return x.renamed[uniqueName(rel)]
+	return ""
+}
+
+// standsForCurrent reports whether a renamed file is the only copy of a converted message that the source still has, with other flags.
+func (x *extras) standsForCurrent(rel string) bool {
+	return x.current[keyOf(slotOf(rel))] && !slices.ContainsFunc(x.namesakes(rel), func(path string) bool { return x.current[keyOf(path)] })
 }
 
 func uniqueName(path string) string {

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"pillarbox/internal/core/maildir"
 )
 
 func TestRepeatedImportKnowsMessagesWithOtherFlags(t *testing.T) {
@@ -41,4 +43,62 @@ func TestRepeatedImportFollowsTheSourcesFlags(t *testing.T) {
 		}
 		wantText(t, "folders", folders(t, o.Dst), folders(t, o.Src))
 	}
+}
+
+// eachFlagging calls fn with each directory in which a mail server leaves a message that it has flagged.
+func eachFlagging(t *testing.T, fn func(t *testing.T, flagAll func(folder string))) {
+	for _, part := range maildir.MessageParts {
+		t.Run(part, func(t *testing.T) {
+			fn(t, func(folder string) {
+				files, err := filepath.Glob(folder + "/[cn][ue][rw]/*")
+				must(t, err)
+				for _, file := range files {
+					must(t, os.Rename(file, filepath.Join(folder, part, uniqueName(file)+":2,F")))
+				}
+			})
+		})
+	}
+}
+
+func TestDeleteFindsFlaggedCopiesOfARewrittenMbox(t *testing.T) {
+	eachFlagging(t, func(t *testing.T, flagAll func(string)) {
+		o := intoMaildir(t, "Inbox", mbox("one", "two", "three"))
+		imported(t, o)
+		flagAll(o.Dst)
+		put(t, o.Src+"/Inbox", mbox("two", "three"))
+		o.Delete = true
+		for _, o.DryRun = range []bool{true, false} {
+			wantText(t, "deleted", imported(t, o).Deleted, 3)
+		}
+		wantText(t, "folders", folders(t, o.Dst), ".=2")
+	})
+}
+
+func TestDeleteFindsFlaggedCopiesOfAMaildir(t *testing.T) {
+	eachFlagging(t, func(t *testing.T, flagAll func(string)) {
+		o := intoMaildir(t, "new/1", mail("one"), "new/2", mail("two"), "cur/", "", "tmp/", "")
+		imported(t, o)
+		flagAll(o.Dst)
+		must(t, os.Remove(o.Src+"/new/1"))
+		o.Delete = true
+		imported(t, o)
+		wantText(t, "the remaining message", read(t, onlyMessage(t, o.Dst)), mail("two"))
+	})
+}
+
+func TestDeleteKeepsAMessageThatBothSidesHaveFlagged(t *testing.T) {
+	eachFlagging(t, func(t *testing.T, flagAll func(string)) {
+		box := func(status string) string {
+			return sep + "X-IMAPbase: 1500000000 0000000009\nStatus: " + status + "\n" + mail("one")
+		}
+		o := intoMaildir(t, "Inbox", box("O"))
+		imported(t, o)
+		flagAll(o.Dst)
+		put(t, o.Src+"/Inbox", box("RO"))
+		o.Delete = true
+		for _, o.DryRun = range []bool{true, false, false} {
+			wantText(t, "deleted", imported(t, o).Deleted, 0)
+			onlyMessage(t, o.Dst)
+		}
+	})
 }
