@@ -100,7 +100,7 @@ func importVerdict(ctx context.Context, err error, rep *mailimport.Report) error
 	case errors.Is(err, mailimport.ErrMismatch):
 		return failure(exitMismatch, "import: %w: %s", err, plural.Count(rep.Mismatches, "difference", "differences"))
 	case errors.Is(err, mailimport.ErrFailed):
-		return failure(exitFailure, "import: %w: %s; run the same command again to resume", err, plural.Count(rep.Failed, "error", "errors"))
+		return failure(exitFailure, "import: %w: %s; remove the cause, then run the same command again to resume", err, plural.Count(rep.Failed, "error", "errors"))
 	case ctx.Err() != nil:
 		return failure(exitFailure, "import was interrupted; run the same command again to resume")
 	}

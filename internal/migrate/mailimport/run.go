@@ -95,12 +95,13 @@ func (r *run) all(ctx context.Context) (err error) {
 	if r.rep.Resumed = r.j.resumed; r.j.resumed {
 		r.rep.Journal = r.opt.State
 	}
-	if err := r.scan(ctx); err != nil {
+	clashes := r.newClashes()
+	if err := r.scan(ctx, clashes); err != nil {
 		return err
 	}
 	r.checkMailbox(ctx)
 	r.checkQuotas()
-	refusal := cmp.Or(r.obstacle(), r.checkSpace())
+	refusal := cmp.Or(clashes.refusal, r.obstacle(), r.checkSpace())
 	if r.opt.DryRun {
 		if err := r.previewExtras(ctx); err != nil || refusal == nil {
 			return err

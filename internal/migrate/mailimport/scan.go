@@ -29,6 +29,7 @@ type Notice struct {
 	Line   int        `json:"line,omitempty"`
 	Reason string     `json:"reason"`
 	// Obstacle means that users would share an account or a Maildir, would not see the mail, or could read that of others. See Options.Refuse.
+	// It also marks a folder in use that cannot take a copy, for which the import is always refused.
 	Obstacle bool `json:"obstacle,omitempty"`
 }
 
@@ -48,7 +49,7 @@ func (r *run) note(n Notice) {
 }
 
 // scan counts the source, finds its twins, and collects the notices about it.
-func (r *run) scan(ctx context.Context) error {
+func (r *run) scan(ctx context.Context, clashes *clashes) error {
 	fail := func(err error) {
 		if r.opt.DryRun { // otherwise the copy reports it
 			r.failed(err)
@@ -58,6 +59,7 @@ func (r *run) scan(ctx context.Context) error {
 	counts := map[string]*int64{} // of the Maildirs, in a dry run
 	w := r.newWalker(ctx, fail, func(e *entry) error {
 		r.countEntry(e)
+		clashes.check(e)
 		if r.opt.DryRun {
 			r.listMailbox(e, counts)
 		}
