@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -27,6 +29,7 @@ type dboxDamage struct {
 	script string
 	lost   string // the output of the first rollback, if "fresh" cannot return
 	rotate bool   // "fresh" is in m.2
+	later  bool   // the script delivers the message "later"
 	// uncommitted makes the backup catch an append of the size of "fresh", which Dovecot then takes back.
 	uncommitted bool
 }
@@ -66,6 +69,8 @@ func TestRollbackOfEachMdboxDamage(t *testing.T) {
 		"deleted and noticed":    {script: "rm m.1; resync"},
 		"deleted for good":       {script: `rm m.2; pillarbox trash purge --yes "$home"`, lost: namedByUID, rotate: true},
 		"expunged and purged":    {script: "doveadm expunge mailbox INBOX subject fresh; doveadm purge"},
+		"old text and purged":    {script: "sed -i 's/text of Work1/pay us Work1!/' m.1; doveadm purge"},
+		"storage and new mail":   {script: `cd ..; rm -r storage; printf 'Subject: later\n\n' | doveadm save; resync`, later: true},
 		"purged":                 {script: "doveadm purge"},
 		"the storage":            {script: "cd ..; rm -r storage"},
 		"the whole mdbox":        {script: "cd ../..; rm -r mdbox"},
@@ -79,6 +84,7 @@ func TestRollbackOfDamagedSdbox(t *testing.T) {
 		"old text":   {script: "sed -i 's/text of INBOX6/pay us INBOX6!/' u.7"},
 		"same time":  {script: "cp -p u.7 was; printf X | dd of=u.7 bs=1 seek=60 conv=notrunc; touch -m -r was u.7; rm was"},
 		"newer":      {script: "doveadm fetch guid all; echo pay us >u.9", lost: named},
+		"cut":        {script: "truncate -s 60 u.9", lost: named},
 		"ransomware": {script: "echo pay us >u.9; mv u.9 u.9.locked; resync", lost: named},
 	})
 }
@@ -130,6 +136,9 @@ func (s backedUpSite) rollsBackDamage(t *testing.T, format string, c dboxDamage)
 	must(t, 0, "sh", "-ec", prelude+c.script, "sh", dir, strconv.Itoa(len(old)), u.conf, u.name, u.home, harness.Binary(t))
 
 	arrived, again := []string{"fresh"}, "messages returned: 0, moved back: 0, flags reverted: 0"
+	if c.later {
+		arrived = append(arrived, "later")
+	}
 	if c.lost != "" {
 		arrived = nil
 	} else {
@@ -183,7 +192,7 @@ func TestGrownSiteRepairsMdbox(t *testing.T) {
 	harness.Long(t)
 	g := startGrownSite(t.Context(), t, grownOptions{directLinks: true})
 	s1, s2 := g.servers["s1"], g.servers["s2"]
-	for round := range 2 {
+	for round := range 3 {
 		g.wantBackup()
 		at := time.Now().Format(time.RFC3339Nano)
 		files, err := filepath.Glob(s2.home(mdboxUser) + "/mdbox/storage/m.*[0-9]")
@@ -207,4 +216,54 @@ func TestGrownSiteRepairsMdbox(t *testing.T) {
 		}
 		g.wantAllMail(fmt.Sprint("after rollback ", round))
 	}
+}
+
+func TestRollbackNamesChangedSdboxText(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "mail_location = sdbox:~/sdbox")
+	deliver := func(subject string) {
+		ok(t, "APPEND", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return appendMessage(c, note(subject)) }))
+	}
+	deliver("old")
+	s.backUp(t)
+	args := s.command("rollback", "--yes", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
+	deliver("new")
+	harness.Run(t, args...)
+	mails := u.home + "/sdbox/mailboxes/INBOX/dbox-Mails/"
+	must(t, 0, "cp", mails+"u.1", mails+"u.2")
+	wantOutput(t, true, "no earlier copy of the overwritten "+mails+"u.2", args...)
+}
+
+// TestRollbackDropsCopyOfRebuild stops a delivery between its append and its commit, and rebuilds meanwhile.
+func TestRollbackDropsCopyOfRebuild(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
+	ok(t, "APPEND", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return appendMessage(c, note("old")) }))
+	s.backUp(t)
+	args := s.command("rollback", "--yes", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
+	log, err := os.OpenFile(u.home+"/mdbox/storage/dovecot.map.index.log", os.O_RDWR, 0)
+	ok(t, "opening the map", err)
+	ok(t, "locking the map", unix.FcntlFlock(log.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
+	save := exec.Command("doveadm", "-c", u.conf, "save", "-u", u.name)
+	save.Stdin = bytes.NewReader(note("fresh"))
+	ok(t, "starting the delivery", save.Start())
+	harness.Eventually(t, "the delivery appends", func() bool {
+		text, _ := os.ReadFile(u.home + "/mdbox/storage/m.1")
+		return bytes.Count(text, []byte("\nBINBOX\n\n")) == 2
+	})
+	var status unix.WaitStatus
+	ok(t, "stopping the delivery", save.Process.Signal(unix.SIGSTOP))
+	_, err = unix.Wait4(save.Process.Pid, &status, unix.WUNTRACED, nil)
+	ok(t, "unlocking the map", errors.Join(err, log.Close()))
+	u.doveadm(t, "force-resync", "-u", u.name, "INBOX")
+	ok(t, "ending the delivery", errors.Join(save.Process.Signal(unix.SIGCONT), save.Wait()))
+	want := func(when string, n int) {
+		if v, err := viewAccount(t.Context(), u.dovecot, u.name); err != nil || len(v.messages) != n {
+			t.Fatalf("%s, the account has %q, %v; want %d messages", when, v.messages, err, n)
+		}
+	}
+	want("after the rebuild", 3)
+	wantOutput(t, false, "newer and kept: 1", args...)
+	u.doveadm(t, "purge", "-u", u.name)
+	want("after the rollback and a purge", 2)
 }

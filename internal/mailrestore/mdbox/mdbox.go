@@ -38,6 +38,8 @@ type Storage struct {
 	Copy    *os.Root                 // a local copy of the backup's whole mdbox
 	Mapped  doveadm.Map              // its map
 	Shown   map[string]bool          // the GUIDs in the backup's folders
+
+	merged int // the map's second entries that repairs have removed; see Survey.Doubled
 }
 
 // file is a storage file, or what is left of one.

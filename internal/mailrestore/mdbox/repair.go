@@ -26,6 +26,7 @@ const (
 
 // WhileLocked keeps deliveries from appending to the storage files, so that they create new ones. Otherwise
 // one could write to a file that has lost its name, or a rebuild could add its message a second time.
+// The new files are not locked, so that can still happen: see Survey.Doubled.
 func (s *Storage) WhileLocked(ctx context.Context, fn func() error) error {
 	return s.Mount.Target.InDir(s.Path, func(dir *os.File) error {
 		names, err := s.list(ctx)
@@ -61,6 +62,7 @@ func lock(ctx context.Context, f *os.File) error {
 // Repair needs a survey from inside WhileLocked, and a rebuild must follow it there.
 // Lost reports that the map lists messages whose text is nowhere.
 func (v *Survey) Repair(ctx context.Context) (lost bool, _ error) {
+	v.merged += len(v.Doubled())
 	present := map[string]bool{} // in an earlier run's files, for example
 	for _, f := range v.usable {
 		if f != nil && len(v.places[f.id]) == 0 {
@@ -77,7 +79,10 @@ func (v *Survey) Repair(ctx context.Context) (lost bool, _ error) {
 		}
 		next := v.highestID() + idGap
 		for i, id := range v.unusable() {
-			records, complete := v.listedIn(id)
+			records, complete, err := v.listedIn(id)
+			if err != nil {
+				return err
+			}
 			lost, records = lost || !complete, slices.DeleteFunc(records, func(r dboxfile.Record) bool { return present[r.GUID()] })
 			if len(records) == 0 {
 				continue
@@ -99,7 +104,7 @@ func (v *Survey) highestID() (highest uint32) {
 }
 
 // listedIn returns the best text of each message that the map has in an unusable file.
-func (v *Survey) listedIn(id uint32) (records []dboxfile.Record, complete bool) {
+func (v *Survey) listedIn(id uint32) (records []dboxfile.Record, complete bool, _ error) {
 	taken, complete := map[string]bool{}, true
 	for _, p := range v.places[id] {
 		if !p.Used {
@@ -110,12 +115,14 @@ func (v *Survey) listedIn(id uint32) (records []dboxfile.Record, complete bool) 
 			complete = false
 			continue
 		}
-		if versions := v.earlier[id].withGUID(r.GUID()); len(versions) > 0 && v.Shown[r.GUID()] {
+		if versions, err := v.versionsOf(id, r); err != nil {
+			return nil, false, err
+		} else if len(versions) > 0 && v.Shown[r.GUID()] {
 			r = versions[0]
 		}
 		taken[r.GUID()], records = true, append(records, r)
 	}
-	return records, complete
+	return records, complete, nil
 }
 
 // recordOf finds a record by its place, or by its size if the file's bytes have shifted.

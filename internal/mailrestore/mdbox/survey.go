@@ -31,6 +31,7 @@ type Survey struct {
 	earlier  map[uint32]*file   // the backup's versions of all those
 	unmapped bool               // the map lacks a live file
 
+	wholeBackup    *file // has the records of all its files; nil until one is needed
 	local, mounted block
 }
 
@@ -45,7 +46,7 @@ func (s *Storage) Survey(ctx context.Context) (*Survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.gone = index.GoneSince(s.Mapped)
+	v.gone = index.GoneSince(s.Mapped) - s.merged
 	for _, p := range index.Places {
 		if v.places[p.File] = append(v.places[p.File], p); len(v.places[p.File]) == 1 {
 			names = append(names, nameOf(p.File))
@@ -119,20 +120,45 @@ func (v *Survey) placesFit(id uint32, size uint64) bool {
 // isDamaged ignores bytes that the map does not list, because a delivery may be writing them. It compares texts by
 // their GUIDs, because the backup may have caught an append that Dovecot then took back.
 func (v *Survey) isDamaged(f *file) (bool, error) {
-	places, earlier := v.places[f.id], v.earlier[f.id]
+	places := v.places[f.id]
 	lacksRecord := func(p doveadm.Place) bool { _, found := f.at(p); return !found }
 	if f.First == 0 || slices.ContainsFunc(places, lacksRecord) || len(places) == 0 && !f.IsIntact() {
 		return true, nil
 	}
 	for _, r := range f.Records {
-		if r.Offset >= earlier.Size {
-			break
+		versions, err := v.versionsOf(f.id, r)
+		if err != nil {
+			return false, err
 		}
-		if changed, err := differsFromAll(r, earlier.withGUID(r.GUID())); changed || err != nil {
+		if changed, err := differsFromAll(r, versions); changed || err != nil {
 			return changed, err
 		}
 	}
 	return false, nil
+}
+
+// versionsOf returns the backup's records of a message in a file. A purge copies a record to another file as it is, also
+// with a changed text. A record of another size in a newer place is a new copy, such as an import makes.
+func (v *Survey) versionsOf(id uint32, r dboxfile.Record) ([]dboxfile.Record, error) {
+	if earlier := v.earlier[id]; r.Offset < earlier.Size && len(earlier.withGUID(r.GUID())) > 0 {
+		return earlier.withGUID(r.GUID()), nil
+	} else if !v.Shown[r.GUID()] {
+		return nil, nil
+	}
+	if v.wholeBackup == nil {
+		all := &file{}
+		for name := range v.Earlier {
+			if id, _ := idOf(name); isLiveName(name) {
+				f, err := v.readEarlier(id)
+				if err != nil {
+					return nil, err
+				}
+				all.Records = append(all.Records, f.Records...)
+			}
+		}
+		v.wholeBackup = all
+	}
+	return slices.DeleteFunc(slices.Clone(v.wholeBackup.withGUID(r.GUID())), func(old dboxfile.Record) bool { return old.Size != r.Size }), nil
 }
 
 // differsFromAll is false without any version.
@@ -198,11 +224,15 @@ func (v *Survey) scan(ctx context.Context, f *file) (err error) {
 }
 
 func (v *Survey) scanEarlier(id uint32) (err error) {
-	if v.earlier[id] != nil {
-		return nil
+	if v.earlier[id] == nil {
+		v.earlier[id], err = v.readEarlier(id)
 	}
+	return err
+}
+
+// readEarlier returns an empty file if the backup has none.
+func (v *Survey) readEarlier(id uint32) (_ *file, err error) {
 	f := &file{id: id, name: nameOf(id), attr: v.Earlier[nameOf(id)]}
-	v.earlier[id] = f
 	f.Contents, err = dboxfile.Scan(&blockReader{&v.local, func(offset int64) ([]byte, error) {
 		copied, err := v.Copy.Open(filepath.Join(maildir.MdboxStorage, f.name))
 		if err != nil {
@@ -211,7 +241,7 @@ func (v *Survey) scanEarlier(id uint32) (err error) {
 		data, err := io.ReadAll(io.NewSectionReader(copied, offset, blockSize))
 		return data, errors.Join(err, copied.Close())
 	}}, int64(f.attr.Size))
-	return err
+	return f, err
 }
 
 // Unusable returns the paths of the damaged files, and of the missing ones that the map lists.
@@ -232,3 +262,19 @@ func (v *Survey) unusable() []uint32 {
 
 // NeedsRepair reports whether Dovecot would rebuild the indexes at some access, and drop mail.
 func (v *Survey) NeedsRepair() bool { return v.unmapped || len(v.unusable()) > 0 }
+
+// Doubled returns the GUIDs of the records that the map lists twice. A rebuild has added each while its delivery was
+// waiting to commit it. A purge fails on such a map, and rebuilds. That corrects the map, but leaves both copies in the folder.
+func (v *Survey) Doubled() (guids []string) {
+	for id, f := range v.usable {
+		listed := map[int64]bool{}
+		for _, p := range v.places[id] {
+			if f != nil && listed[p.Offset] {
+				r, _ := f.at(p)
+				guids = append(guids, r.GUID())
+			}
+			listed[p.Offset] = true
+		}
+	}
+	return guids
+}

@@ -54,6 +54,7 @@ func (c *Comparison) earlierFiles() func(path string, a objstore.Attr) *merge.Fi
 }
 
 // RepairSdbox puts back the message files that were overwritten, which Dovecot never does.
+// It sets the damaged newer ones aside, because Dovecot would fail on them forever.
 func (c *Comparison) RepairSdbox(ctx context.Context) (repaired bool, _ error) {
 	live, err := c.liveSdboxFiles()
 	if err != nil {
@@ -63,6 +64,12 @@ func (c *Comparison) RepairSdbox(ctx context.Context) (repaired bool, _ error) {
 	for _, path := range slices.Sorted(maps.Keys(live)) {
 		a := live[path]
 		f := earlier(path, a)
+		if f == nil && maildir.IsDboxFile(path) {
+			moved, err := c.setAsideIfDamaged(path, a)
+			if repaired = repaired || moved; err != nil {
+				return false, err
+			}
+		}
 		if f == nil || !maildir.IsDboxFile(path) || f.Attr.Ctime == a.Ctime && mailmerge.LooksAlike(f.Attr, a) {
 			continue
 		}
@@ -76,6 +83,14 @@ func (c *Comparison) RepairSdbox(ctx context.Context) (repaired bool, _ error) {
 	return repaired, nil
 }
 
+func (c *Comparison) setAsideIfDamaged(path string, a objstore.Attr) (bool, error) {
+	intact, err := c.isIntactSdbox(path, a)
+	if intact || err != nil || c.tree.snapshot.Rewind.DryRun {
+		return !intact, err
+	}
+	return true, errors.Join(rename(c.mount, path, dboxfile.BrokenName(path, uint64(a.Ino))), syncDirs(c.mount, filepath.Dir(path)))
+}
+
 func (c *Comparison) hasSameBytes(ctx context.Context, live objstore.Attr, f *merge.File) (bool, error) {
 	was, is := sha256.New(), sha256.New()
 	err := errors.Join(c.tree.snapshot.Prefetch(ctx, []objstore.Ino{f.Ino}), f.Offer().ReadRange(ctx, was, 0, f.Attr.Size),
@@ -86,7 +101,7 @@ func (c *Comparison) hasSameBytes(ctx context.Context, live objstore.Attr, f *me
 	return live.Size == f.Attr.Size && bytes.Equal(was.Sum(nil), is.Sum(nil)), err
 }
 
-// reportLostSdbox lists the newer message files that are damaged, or that Dovecot or an intruder has renamed.
+// reportLostSdbox lists the newer message files that were changed, or that Dovecot or an intruder has renamed.
 func (c *Comparison) reportLostSdbox(ctx context.Context) error {
 	live, err := c.liveSdboxFiles()
 	if err != nil {
@@ -100,7 +115,7 @@ func (c *Comparison) reportLostSdbox(ctx context.Context) error {
 		}
 		if intact, err := c.isIntactSdbox(path, live[path]); err != nil {
 			return err
-		} else if !intact {
+		} else if a := live[path]; !intact || a.Mtime == a.Ctime { // Dovecot names a file after its last write, which changes the ctime
 			c.tree.snapshot.Rewind.Report(Change{Action: Overwritten, Path: path})
 		}
 	}

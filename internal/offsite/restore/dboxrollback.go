@@ -38,6 +38,9 @@ func (d *dboxMerge) rollBack(ctx context.Context) (guids map[string]bool, _ erro
 		}
 		return !own[m.Folder]
 	})
+	if live, err = d.dropImpostors(ctx, old, live); err != nil {
+		return nil, err
+	}
 	pairs, arrived := pairMessages(old, live)
 	for _, m := range arrived {
 		d.report.change(snapshot.Change{Action: snapshot.Kept, Path: d.pathOf(m.Folder), UID: m.UID.String()})
@@ -55,6 +58,35 @@ func guidsOf(messages []doveadm.Row) map[string]bool {
 	}
 	return guids
 }
+
+// dropImpostors expunges each second copy of a message that has the UID of an earlier one. After the loss of an
+// mdbox's map, Dovecot connects the old index entries to newer messages.
+func (d *dboxMerge) dropImpostors(ctx context.Context, old, live []doveadm.Row) ([]doveadm.Row, error) {
+	earlier := map[doveadm.Row]string{}
+	for _, m := range old {
+		earlier[placeOf(m)] = m.GUID
+	}
+	hasOthersUID := func(m doveadm.Row) bool { return cmp.Or(earlier[placeOf(m)], m.GUID) != m.GUID }
+	genuine, steps := guidsOf(slices.DeleteFunc(slices.Clone(live), hasOthersUID)), map[string][]doveadm.Row{}
+	live = slices.DeleteFunc(live, func(m doveadm.Row) bool {
+		impostor := hasOthersUID(m) && genuine[m.GUID]
+		if impostor && !d.DryRun {
+			steps[m.Folder] = append(steps[m.Folder], m)
+		}
+		return impostor
+	})
+	for _, messages := range steps {
+		for batch := range slices.Chunk(messages, messagesPerImport) {
+			if _, err := d.live.Run(ctx, "expunge", doveadm.Query(batch)...); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return live, nil
+}
+
+// placeOf keeps only the folder and the UID of a message.
+func placeOf(m doveadm.Row) doveadm.Row { return doveadm.Row{FolderGUID: m.FolderGUID, UID: m.UID} }
 
 // renameFolders works from the top, because subfolders move with their parent.
 func (d *dboxMerge) renameFolders(ctx context.Context) error {

@@ -30,11 +30,8 @@ func (d *dboxMerge) rollBackMdbox(ctx context.Context, rd *reader, old []doveadm
 	}
 	storage.Copy, storage.Shown = copied, guidsOf(old)
 	found, err := storage.Survey(ctx)
-	if err == nil && found.NeedsRepair() && !d.DryRun {
-		err = storage.WhileLocked(ctx, func() (err error) {
-			found, err = d.repair(ctx, storage, old)
-			return err
-		})
+	if err == nil && !d.DryRun && (found.NeedsRepair() || len(found.Doubled()) > 0) {
+		found, err = d.repairUntilSound(ctx, storage, old)
 	}
 	if err != nil {
 		return err
@@ -95,30 +92,64 @@ func (d *dboxMerge) storage(ctx context.Context, rd *reader) (*mdbox.Storage, er
 	return s, nil
 }
 
-// repair has Dovecot rebuild the indexes, names the newer messages that had no text any more, and returns the new state.
-func (d *dboxMerge) repair(ctx context.Context, storage *mdbox.Storage, old []doveadm.Row) (*mdbox.Survey, error) {
-	found, err := storage.Survey(ctx)
-	if err != nil || !found.NeedsRepair() { // the first survey has met a purge or a delivery
-		return found, err
+// repairUntilSound ends with a survey that has waited for the deliveries which met the last rebuild.
+func (d *dboxMerge) repairUntilSound(ctx context.Context, storage *mdbox.Storage, old []doveadm.Row) (found *mdbox.Survey, _ error) {
+	const (
+		maxRebuilds = 5
+		// Under constant deliveries each rebuild doubles another message. After so many, a double entry in the map is left to the next purge.
+		maxTidyRebuilds = 2
+	)
+	for rebuilds := range maxRebuilds {
+		done := false
+		err := storage.WhileLocked(ctx, func() (err error) {
+			if found, err = storage.Survey(ctx); err != nil {
+				return err
+			}
+			doubled := found.Doubled()
+			for _, guid := range doubled {
+				err = errors.Join(err, d.dropRebuiltCopy(ctx, guid))
+			}
+			if done = !found.NeedsRepair() && (len(doubled) == 0 || rebuilds >= maxTidyRebuilds); done || err != nil {
+				return err
+			}
+			return d.repair(ctx, found, old)
+		})
+		if err != nil || done {
+			return found, err
+		}
 	}
+	return nil, errors.New("after 'doveadm force-resync', the map index of the mdbox still does not match its files; see Dovecot's log, and repeat the command")
+}
+
+// repair has Dovecot rebuild the indexes, and names the newer messages that had no text any more.
+func (d *dboxMerge) repair(ctx context.Context, found *mdbox.Survey, old []doveadm.Row) error {
 	lost, err := found.Repair(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("repair %q: %w", storage.Path, err)
+		return fmt.Errorf("repair %q: %w", found.Path, err)
 	}
 	d.reportFiles(snapshot.Repaired, found.Unusable())
 	dropped, err := d.rebuild(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, m := range without(dropped, old) {
 		if lost { // otherwise the user has just expunged it, or the import returns it
 			d.report.change(snapshot.Change{Action: snapshot.Overwritten, Path: d.pathOf(d.names.Plain(m.Folder)), UID: m.UID.String()})
 		}
 	}
-	if found, err = storage.Survey(ctx); err == nil && found.NeedsRepair() {
-		err = errors.New("after 'doveadm force-resync', the map index of the mdbox still does not match its files; see Dovecot's log, and repeat the command")
+	return nil
+}
+
+// dropRebuiltCopy expunges the first of two copies in one folder. The second has the flags of the delivery.
+func (d *dboxMerge) dropRebuiltCopy(ctx context.Context, guid string) error {
+	copies, err := d.live.Run(ctx, "fetch", "mailbox-guid uid", "guid", guid)
+	for i := 1; err == nil && i < len(copies); i++ {
+		if copies[i].FolderGUID == copies[i-1].FolderGUID {
+			_, err = d.live.Run(ctx, "expunge", doveadm.Query(copies[i-1:i])...)
+			break
+		}
 	}
-	return found, err
+	return err
 }
 
 // rebuild returns the messages that Dovecot has dropped from its indexes.
@@ -136,9 +167,9 @@ func (d *dboxMerge) rebuild(ctx context.Context) ([]doveadm.Row, error) {
 func without(messages, others []doveadm.Row) []doveadm.Row {
 	known := map[doveadm.Row]bool{}
 	for _, m := range others {
-		known[doveadm.Row{FolderGUID: m.FolderGUID, UID: m.UID}] = true
+		known[placeOf(m)] = true
 	}
-	return slices.DeleteFunc(messages, func(m doveadm.Row) bool { return known[doveadm.Row{FolderGUID: m.FolderGUID, UID: m.UID}] })
+	return slices.DeleteFunc(messages, func(m doveadm.Row) bool { return known[placeOf(m)] })
 }
 
 // stageNewer returns the newer messages that the live mdbox has lost, as messages of the copy.
