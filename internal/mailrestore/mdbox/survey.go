@@ -122,7 +122,8 @@ func (v *Survey) placesFit(id uint32, size uint64) bool {
 func (v *Survey) isDamaged(f *file) (bool, error) {
 	places := v.places[f.id]
 	lacksRecord := func(p doveadm.Place) bool { _, found := f.at(p); return !found }
-	if f.First == 0 || slices.ContainsFunc(places, lacksRecord) || len(places) == 0 && !f.IsIntact() {
+	unlistedDamage := len(places) == 0 && !f.IsIntact()
+	if f.First == 0 || unlistedDamage || slices.ContainsFunc(places, lacksRecord) {
 		return true, nil
 	}
 	for _, r := range f.Records {
@@ -198,7 +199,9 @@ func (v *Survey) addMoved(ctx context.Context) error {
 	for name, was := range v.Earlier {
 		id, _ := idOf(name)
 		isIt := func(f *file) bool { return f.attr.Ino == was.Ino }
-		if f, usable := v.usable[id]; !isLiveName(name) || usable && (f == nil || isIt(f)) || slices.ContainsFunc(v.remains[id], isIt) {
+		f, usable := v.usable[id]
+		inPlace := usable && (f == nil || isIt(f))
+		if !isLiveName(name) || inPlace || slices.ContainsFunc(v.remains[id], isIt) {
 			continue
 		}
 		now, err := v.Mount.Source.Stat(ctx, was.Ino)

@@ -64,13 +64,15 @@ func (c *Comparison) RepairSdbox(ctx context.Context) (repaired bool, _ error) {
 	for _, path := range slices.Sorted(maps.Keys(live)) {
 		a := live[path]
 		f := earlier(path, a)
-		if f == nil && maildir.IsDboxFile(path) {
+		if !maildir.IsDboxFile(path) {
+			continue
+		} else if f == nil {
 			moved, err := c.setAsideIfDamaged(path, a)
 			if repaired = repaired || moved; err != nil {
 				return false, err
 			}
-		}
-		if f == nil || !maildir.IsDboxFile(path) || f.Attr.Ctime == a.Ctime && mailmerge.LooksAlike(f.Attr, a) {
+			continue
+		} else if f.Attr.Ctime == a.Ctime && mailmerge.LooksAlike(f.Attr, a) {
 			continue
 		}
 		if same, err := c.hasSameBytes(ctx, a, f); err != nil {
