@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
+	"pillarbox/objstore"
 )
 
 // lookalikes recognizes the deleted Maildir messages that have neither their name nor their inode any more.
@@ -76,10 +77,20 @@ func (l *lookalikes) originalOf(ctx context.Context, live *mailmerge.Live) (orig
 // joinExpunged calls join for each expunged file that equals a newer one, which may be its restored copy.
 // The files must have been added newest first.
 func (l *lookalikes) joinExpunged(ctx context.Context, join func(older, newer *merge.File)) error {
+	var alike [][]*merge.File
+	var unread []objstore.Attr
 	for _, files := range l.files {
-		if !slices.ContainsFunc(files, func(f *merge.File) bool { return !f.WentWithDir && f.Ino != files[0].Ino }) {
-			continue
+		if slices.ContainsFunc(files, func(f *merge.File) bool { return !f.WentWithDir && f.Ino != files[0].Ino }) {
+			alike = append(alike, files)
+			for _, f := range files {
+				unread = append(unread, f.Attr)
+			}
 		}
+	}
+	if err := l.Earlier.Load(ctx, unread); err != nil { // together, because each read waits for the store
+		return err
+	}
+	for _, files := range alike {
 		newest := map[[sha256.Size]byte]*merge.File{}
 		for _, f := range files {
 			switch d, err := l.Earlier.Of(ctx, f.Attr); {

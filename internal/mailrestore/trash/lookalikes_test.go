@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pillarbox/internal/mailrestore/mailmerge"
@@ -55,4 +56,31 @@ func TestMessageFromBeforeAnExpungeIsNoCopy(t *testing.T) {
 			t.Errorf("a file that changed %v after the expunge may be its copy: %v", since, got)
 		}
 	}
+}
+
+// distantSource takes a second for each read, on the clock of synctest.
+type distantSource struct{ mailmerge.Source }
+
+func (distantSource) Read(context.Context, objstore.Ino, uint64, uint64) ([]byte, error) {
+	time.Sleep(time.Second)
+	return []byte("text"), nil
+}
+
+func (distantSource) Prefetch(context.Context, []objstore.Ino) error { return nil }
+
+func TestLookalikesAreReadTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const messages, waves = 200, 7 // of 32 files
+		l := newLookalikes(mailmerge.NewComparer(distantSource{}, nil))
+		for ino := range objstore.Ino(messages) {
+			f := &merge.File{}
+			f.Ino, f.Attr = ino, objstore.Attr{Ino: ino, Size: 4, Mtime: int64(ino / 2)}
+			l.lookFor(f)
+		}
+		began, joined := time.Now(), 0
+		err := l.joinExpunged(t.Context(), func(_, _ *merge.File) { joined++ })
+		if reads := int(time.Since(began) / time.Second); err != nil || joined != messages/2 || reads != waves {
+			t.Errorf("joined %d pairs after %d reads in a row, with the error %v; want %d after %d", joined, reads, err, messages/2, waves)
+		}
+	})
 }
