@@ -16,6 +16,7 @@ import (
 
 	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapclient"
+	"golang.org/x/sync/errgroup"
 
 	"pillarbox/test/harness"
 )
@@ -242,9 +243,14 @@ func TestGrownSiteRollsBack(t *testing.T) {
 	users, homes := make([]string, accounts), make([]string, accounts)
 	each := func(name string, fn func(i int, c *imapclient.Client) error) {
 		g.step(name, func() {
+			var sessions errgroup.Group
+			sessions.SetLimit(8)
 			for i, user := range users {
-				ok(t, name, s2.dovecot.session(g.ctx, user, nil, func(c *imapclient.Client) error { return fn(i, c) }))
+				sessions.Go(func() error {
+					return s2.dovecot.session(g.ctx, user, nil, func(c *imapclient.Client) error { return fn(i, c) })
+				})
 			}
+			ok(t, name, sessions.Wait())
 		})
 	}
 	views := func() (all []accountView) {

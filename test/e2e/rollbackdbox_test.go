@@ -28,6 +28,7 @@ type dboxDamage struct {
 	// meets the damage first, and doveadm, and the variable old, the size of m.1 in the backup.
 	script string
 	lost   string // the output of the first rollback, if "fresh" cannot return
+	doubt  bool   // "fresh" returns, but the rollback cannot know that its text is right
 	rotate bool   // "fresh" is in m.2
 	later  bool   // the script delivers the message "later"
 	// uncommitted makes the backup catch an append of the size of "fresh", which Dovecot then takes back.
@@ -70,6 +71,9 @@ func TestRollbackOfEachMdboxDamage(t *testing.T) {
 		"deleted for good":       {script: `rm m.2; pillarbox trash purge --yes "$home"`, lost: namedByUID, rotate: true},
 		"expunged and purged":    {script: "doveadm expunge mailbox INBOX subject fresh; doveadm purge"},
 		"old text and purged":    {script: "sed -i 's/text of Work1/pay us Work1!/' m.1; doveadm purge"},
+		"old text in place":      {script: "printf X | dd of=m.1 bs=1 seek=60 conv=notrunc", doubt: true},
+		"newer text":             {script: "sed -i 's/text of fresh/pay us fresh!/' m.1"},
+		"newer text and purged":  {script: "sed -i 's/text of fresh/pay us fresh!/' m.1; doveadm purge"},
 		"storage and new mail":   {script: `cd ..; rm -r storage; printf 'Subject: later\n\n' | doveadm save; resync`, later: true},
 		"purged":                 {script: "doveadm purge"},
 		"the storage":            {script: "cd ..; rm -r storage"},
@@ -86,6 +90,19 @@ func TestRollbackOfDamagedSdbox(t *testing.T) {
 		"newer":      {script: "doveadm fetch guid all; echo pay us >u.9", lost: named},
 		"cut":        {script: "truncate -s 60 u.9", lost: named},
 		"ransomware": {script: "echo pay us >u.9; mv u.9 u.9.locked; resync", lost: named},
+	})
+}
+
+func TestRollbackOfEachSdboxDamage(t *testing.T) {
+	harness.Long(t)
+	rollBackDamaged(t, "sdbox", map[string]dboxDamage{
+		"newer text":          {script: "sed -i 's/text of fresh/pay us fresh!/' u.9"},
+		"newer file replaced": {script: "echo pay us >other; mv other u.9"},
+		"encrypted copy":      {script: "rev u.9 >u.9.locked; rm u.9"},
+		"intact copy":         {script: "cp u.9 u.9.bak"},
+		"renamed":             {script: "doveadm fetch guid all; mv u.7 u.7.locked; mv u.9 u.9.locked"},
+		"renamed and noticed": {script: "mv u.9 u.9.locked; resync"},
+		"not in the index":    {script: "mv u.9 other; resync; mv other u.9"},
 	})
 }
 
@@ -110,8 +127,7 @@ func (s backedUpSite) rollsBackDamage(t *testing.T, format string, c dboxDamage)
 	}
 	old, _ := os.ReadFile(dir + "/m.1")
 	if c.uncommitted {
-		text := strings.ReplaceAll(string(note("stale")), "\r", "")
-		write(t, dir+"/m.1", fmt.Sprintf("%s\x01\x02N          %016X\n%s\n\x01\x03\nR6b40e4d0\nV21\nG%032d\nBINBOX\n\n", old, len(text), text, 1), 0o600)
+		write(t, dir+"/m.1", string(old)+uncommittedRecord(strings.ReplaceAll(string(note("stale")), "\r", "")), 0o600)
 	}
 	if s.backUp(t); c.uncommitted {
 		ok(t, "taking the append back", os.Truncate(dir+"/m.1", int64(len(old))))
@@ -141,12 +157,17 @@ func (s backedUpSite) rollsBackDamage(t *testing.T, format string, c dboxDamage)
 	}
 	if c.lost != "" {
 		arrived = nil
-	} else {
+	}
+	fails := c.lost != "" || c.doubt
+	if !fails {
 		harness.Run(t, append(args, "--dry-run")...)
 	}
-	wantOutput(t, c.lost != "", c.lost, append(args, "--yes")...)
-	wantOutput(t, c.lost != "", again, append(args, "--yes")...)
+	wantOutput(t, fails, c.lost, append(args, "--yes")...)
+	wantOutput(t, fails, again, append(args, "--yes")...)
 	view().wantRolledBack(t, u.name, before, accountView{}, arrived...)
+	if shown := strings.Join(view().messages, "\n"); strings.Contains(shown, "pay us") {
+		t.Errorf("a changed text is left in:\n%s", shown)
+	}
 	if format == "mdbox" { // neither may find anything to mend
 		u.doveadm(t, "purge", "-u", u.name)
 		u.doveadm(t, "force-resync", "-u", u.name, "INBOX")
@@ -198,8 +219,8 @@ func TestGrownSiteRepairsMdbox(t *testing.T) {
 		files, err := filepath.Glob(s2.home(mdboxUser) + "/mdbox/storage/m.*[0-9]")
 		ok(t, "listing the storage", err)
 		g.deliver("s2", mdboxUser, smallLetter, largeLetter)
-		for _, file := range files { // in the text of its first message
-			must(t, 0, "sh", "-ec", `printf pay | dd of="$0" bs=1 seek=60 conv=notrunc`, file)
+		for _, file := range files { // the line before its first message
+			must(t, 0, "sh", "-ec", `printf pay | dd of="$0" bs=1 seek=16 conv=notrunc`, file)
 		}
 		var out string
 		done := make(chan error, 1)
@@ -237,18 +258,20 @@ func TestRollbackNamesChangedSdboxText(t *testing.T) {
 // TestRollbackDropsCopyOfRebuild stops a delivery between its append and its commit, and rebuilds meanwhile.
 func TestRollbackDropsCopyOfRebuild(t *testing.T) {
 	s := newBackedUpSiteWithTrash(t)
-	u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
-	ok(t, "APPEND", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return appendMessage(c, note("old")) }))
-	s.backUp(t)
-	args := s.command("rollback", "--yes", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
-	log, err := os.OpenFile(u.home+"/mdbox/storage/dovecot.map.index.log", os.O_RDWR, 0)
+	t.Run("in one folder", func(t *testing.T) { s.dropsCopyOfRebuild(t, false) })
+	t.Run("after a move", func(t *testing.T) { s.dropsCopyOfRebuild(t, true) })
+}
+
+func (s backedUpSite) dropsCopyOfRebuild(t *testing.T, move bool) {
+	u, storage, args := s.mdboxUserWithBackup(t)
+	log, err := os.OpenFile(storage+"/dovecot.map.index.log", os.O_RDWR, 0)
 	ok(t, "opening the map", err)
 	ok(t, "locking the map", unix.FcntlFlock(log.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
 	save := exec.Command("doveadm", "-c", u.conf, "save", "-u", u.name)
 	save.Stdin = bytes.NewReader(note("fresh"))
 	ok(t, "starting the delivery", save.Start())
 	harness.Eventually(t, "the delivery appends", func() bool {
-		text, _ := os.ReadFile(u.home + "/mdbox/storage/m.1")
+		text, _ := os.ReadFile(storage + "/m.1")
 		return bytes.Count(text, []byte("\nBINBOX\n\n")) == 2
 	})
 	var status unix.WaitStatus
@@ -262,8 +285,85 @@ func TestRollbackDropsCopyOfRebuild(t *testing.T) {
 			t.Fatalf("%s, the account has %q, %v; want %d messages", when, v.messages, err, n)
 		}
 	}
+	if move {
+		u.doveadm(t, "mailbox", "create", "-u", u.name, "Filed")
+		u.doveadm(t, "move", "-u", u.name, "Filed", "mailbox", "INBOX", "uid", "2")
+	}
 	want("after the rebuild", 3)
 	wantOutput(t, false, "newer and kept: 1", args...)
 	u.doveadm(t, "purge", "-u", u.name)
-	want("after the rollback and a purge", 2)
+	if want("after the rollback and a purge", 2); move && !strings.Contains(u.doveadm(t, "fetch", "-u", u.name, "hdr.subject", "mailbox", "Filed"), "fresh") {
+		t.Error("the copy that the user has filed is gone")
+	}
+}
+
+// mdboxUserWithBackup returns a user with the message "old", the storage directory, and the arguments of a rollback.
+func (s backedUpSite) mdboxUserWithBackup(t *testing.T) (u layoutUser, storage string, args []string) {
+	u = newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
+	saveWithDoveadm(t, u, note("old"))
+	s.backUp(t)
+	return u, u.home + "/mdbox/storage", s.command("rollback", "--yes", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
+}
+
+func saveWithDoveadm(t *testing.T, u layoutUser, text []byte) {
+	save := exec.Command("doveadm", "-c", u.conf, "save", "-u", u.name)
+	save.Stdin = bytes.NewReader(text)
+	out, err := save.CombinedOutput()
+	ok(t, "saving: "+string(out), err)
+}
+
+// TestRollbackReturnsOneAttempt deletes a file in which a crashed delivery has left its message.
+func TestRollbackReturnsOneAttempt(t *testing.T) {
+	u, storage, args := newBackedUpSiteWithTrash(t).mdboxUserWithBackup(t)
+	attempt := func(id int) string {
+		return fmt.Sprintf("Received: by s1 with LMTP id %d\nReceived: by mx (Postfix) id 4F1\nSubject: fresh\n\ntext\n", id)
+	}
+	old, err := os.ReadFile(storage + "/m.1")
+	ok(t, "reading the storage", err)
+	write(t, storage+"/m.1", string(old)+uncommittedRecord(attempt(1)), 0o600)
+	saveWithDoveadm(t, u, []byte(attempt(2)))
+	ok(t, "deleting the file", os.Remove(storage+"/m.1"))
+	for range 2 {
+		wantOutput(t, false, "newer and kept: 1", args...)
+		if subjects := u.doveadm(t, "fetch", "-u", u.name, "hdr.subject", "all"); strings.Count(subjects, "fresh") != 1 {
+			t.Fatalf("the account has:\n%s", subjects)
+		}
+	}
+}
+
+func uncommittedRecord(text string) string {
+	return fmt.Sprintf("\x01\x02N          %016X\n%s\n\x01\x03\nR6b40e4d0\nV21\nG%032d\nBINBOX\n\n", len(text), text, 1)
+}
+
+// TestRollbackNoticesLossBesidePurge has a purged file in the trash, with more newer messages than are lost.
+func TestRollbackNoticesLossBesidePurge(t *testing.T) {
+	s := newBackedUpSiteWithTrash(t)
+	save := func(t *testing.T, u layoutUser, subjects ...string) {
+		for _, subject := range subjects {
+			saveWithDoveadm(t, u, note(subject))
+		}
+	}
+	purge := func(t *testing.T, u layoutUser) {
+		save(t, u, "kept1", "kept2", "expunged")
+		u.doveadm(t, "expunge", "-u", u.name, "mailbox", "INBOX", "subject", "expunged")
+		u.doveadm(t, "purge", "-u", u.name)
+	}
+	t.Run("a later message is cut off", func(t *testing.T) {
+		u, storage, args := s.mdboxUserWithBackup(t)
+		purge(t, u)
+		before, err := os.Stat(storage + "/m.2")
+		ok(t, "finding the purge's file", err)
+		save(t, u, "lost")
+		ok(t, "cutting the file", os.Truncate(storage+"/m.2", before.Size()))
+		u.doveadm(t, "force-resync", "-u", u.name, "INBOX")
+		wantOutput(t, true, namedByFile, args...)
+	})
+	t.Run("an earlier file is moved away", func(t *testing.T) {
+		u, storage, args := s.mdboxUserWithBackup(t)
+		lockFile(t, storage+"/m.1", func() { save(t, u, "lost") })
+		lockFile(t, storage+"/m.2", func() { purge(t, u) })
+		ok(t, "moving the file", os.Rename(storage+"/m.2", u.home+"/secret"))
+		u.doveadm(t, "force-resync", "-u", u.name, "INBOX")
+		wantOutput(t, true, namedByFile+" "+storage+"/m.2", args...)
+	})
 }

@@ -49,6 +49,7 @@ type file struct {
 	name    string
 	attr    objstore.Attr
 	expired bool // it was deleted before Storage.Since
+	edited  bool // a text was changed in place, so those without an earlier version may be wrong too
 
 	byGUID map[string][]dboxfile.Record
 }

@@ -78,7 +78,7 @@ func (v *Survey) Repair(ctx context.Context) (lost bool, _ error) {
 			}
 		}
 		next := v.highestID() + idGap
-		for i, id := range v.unusable() {
+		for _, id := range v.unusable() {
 			records, complete, err := v.listedIn(id)
 			if err != nil {
 				return err
@@ -87,17 +87,29 @@ func (v *Survey) Repair(ctx context.Context) (lost bool, _ error) {
 			if len(records) == 0 {
 				continue
 			}
-			if err := v.create(ctx, dir, nameOf(next+uint32(i)), records); err != nil {
+			if err := v.create(ctx, dir, nameOf(next), records); err != nil {
 				return err
 			}
+			next++
 		}
 		return dir.Sync(ctx)
 	})
 	return lost, err
 }
 
-func (v *Survey) highestID() (highest uint32) {
-	for _, id := range slices.Concat(slices.Collect(maps.Keys(v.usable)), slices.Collect(maps.Keys(v.remains)), v.unusable()) {
+// knownIDs returns the numbers of the files that the mount or the map has. Some occur twice.
+func (v *Survey) knownIDs() []uint32 {
+	return slices.Concat(slices.Collect(maps.Keys(v.usable)), slices.Collect(maps.Keys(v.remains)), v.unusable())
+}
+
+func (v *Survey) highestID() uint32 {
+	return slices.Max(append(v.knownIDs(), v.index.HighestFile, v.highestEarlierID()))
+}
+
+func (v *Survey) highestEarlierID() uint32 {
+	highest := v.Mapped.HighestFile
+	for name := range v.Earlier {
+		id, _ := idOf(name)
 		highest = max(highest, id)
 	}
 	return highest
@@ -117,7 +129,7 @@ func (v *Survey) listedIn(id uint32) (records []dboxfile.Record, complete bool, 
 		}
 		if versions, err := v.versionsOf(id, r); err != nil {
 			return nil, false, err
-		} else if len(versions) > 0 && v.Shown[r.GUID()] {
+		} else if len(versions) > 0 {
 			r = versions[0]
 		}
 		taken[r.GUID()], records = true, append(records, r)
@@ -132,12 +144,12 @@ func (v *Survey) recordOf(p doveadm.Place, taken map[string]bool) (dboxfile.Reco
 			return r, true
 		}
 	}
-	for _, f := range v.remains[p.File] {
+	for _, f := range slices.Backward(v.remains[p.File]) {
 		if r, found := f.at(p); found {
 			return r, true
 		}
 	}
-	for _, f := range v.remains[p.File] {
+	for _, f := range slices.Backward(v.remains[p.File]) {
 		for _, r := range f.Records {
 			if r.Size == p.Size && !taken[r.GUID()] && v.isNewer(f, r) {
 				return r, true

@@ -1,7 +1,6 @@
 package mdbox
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,32 +21,33 @@ import (
 // Survey is the state of a Storage at one moment. It has read only the files that differ from the backup's.
 type Survey struct {
 	*Storage
+	index  doveadm.Map
 	places map[uint32][]doveadm.Place // by file
-	gone   int                        // the newer messages that have left the map
 
+	scanned  []*file            // the files of the mount that were read, oldest first
 	usable   map[uint32]*file   // the live files without damage; nil if unchanged
 	damaged  []*file            // the other live files
-	remains  map[uint32][]*file // the damaged, renamed, moved and deleted files, newest first
+	remains  map[uint32][]*file // the damaged, renamed, moved and deleted files, oldest first
 	earlier  map[uint32]*file   // the backup's versions of all those
 	unmapped bool               // the map lacks a live file
 
-	wholeBackup    *file // has the records of all its files; nil until one is needed
-	local, mounted block
+	originals      map[string]dboxfile.Record // the oldest copy of each message in the scanned files, by GUID
+	wholeBackup    *file                      // has the records of all its files; nil until one is needed
+	local, mounted dboxfile.Scanner
 }
 
 // Survey changes nothing.
 func (s *Storage) Survey(ctx context.Context) (*Survey, error) {
-	v := &Survey{Storage: s, places: map[uint32][]doveadm.Place{}, usable: map[uint32]*file{}, remains: map[uint32][]*file{}, earlier: map[uint32]*file{}}
+	v := &Survey{Storage: s, places: map[uint32][]doveadm.Place{}, usable: map[uint32]*file{}, remains: map[uint32][]*file{}, earlier: map[uint32]*file{},
+		originals: map[string]dboxfile.Record{}}
 	names, err := s.list(ctx) // first, because a delivery adds its file to the map after it has named it
 	if err != nil {
 		return nil, err
 	}
-	index, err := s.Map(ctx)
-	if err != nil {
+	if v.index, err = s.Map(ctx); err != nil {
 		return nil, err
 	}
-	v.gone = index.GoneSince(s.Mapped) - s.merged
-	for _, p := range index.Places {
+	for _, p := range v.index.Places {
 		if v.places[p.File] = append(v.places[p.File], p); len(v.places[p.File]) == 1 {
 			names = append(names, nameOf(p.File))
 		}
@@ -60,8 +60,8 @@ func (s *Storage) Survey(ctx context.Context) (*Survey, error) {
 	if err := errors.Join(v.addDeleted(ctx), v.addMoved(ctx)); err != nil {
 		return nil, fmt.Errorf("read the files that %q has lost: %w", s.Path, err)
 	}
-	for _, files := range v.remains {
-		slices.SortFunc(files, func(a, b *file) int { return cmp.Compare(b.attr.Ino, a.attr.Ino) })
+	if err := v.judge(); err != nil {
+		return nil, fmt.Errorf("compare the files in %q with their earlier versions: %w", s.Path, err)
 	}
 	return v, nil
 }
@@ -100,76 +100,13 @@ func (v *Survey) addEntry(ctx context.Context, name string) error {
 		return nil
 	}
 	f := &file{id: id, name: name, attr: *a}
-	if err := v.scan(ctx, f); err != nil {
-		return err
-	}
-	damaged, err := v.isDamaged(f)
-	if damaged {
-		v.damaged, v.remains[id] = append(v.damaged, f), append(v.remains[id], f)
-	} else {
-		v.usable[id], v.unmapped = f, v.unmapped || len(f.Records) > 0 && len(v.places[id]) == 0
-	}
-	return err
+	v.usable[id] = f // until judge has seen it
+	return v.scan(ctx, f)
 }
 
 // placesFit reports whether the map has a file, and nothing beyond its end.
 func (v *Survey) placesFit(id uint32, size uint64) bool {
 	return len(v.places[id]) > 0 && !slices.ContainsFunc(v.places[id], func(p doveadm.Place) bool { return uint64(p.Offset+p.Size) > size })
-}
-
-// isDamaged ignores bytes that the map does not list, because a delivery may be writing them. It compares texts by
-// their GUIDs, because the backup may have caught an append that Dovecot then took back.
-func (v *Survey) isDamaged(f *file) (bool, error) {
-	places := v.places[f.id]
-	lacksRecord := func(p doveadm.Place) bool { _, found := f.at(p); return !found }
-	unlistedDamage := len(places) == 0 && !f.IsIntact()
-	if f.First == 0 || unlistedDamage || slices.ContainsFunc(places, lacksRecord) {
-		return true, nil
-	}
-	for _, r := range f.Records {
-		versions, err := v.versionsOf(f.id, r)
-		if err != nil {
-			return false, err
-		}
-		if changed, err := differsFromAll(r, versions); changed || err != nil {
-			return changed, err
-		}
-	}
-	return false, nil
-}
-
-// versionsOf returns the backup's records of a message in a file. A purge copies a record to another file as it is, also
-// with a changed text. A record of another size in a newer place is a new copy, such as an import makes.
-func (v *Survey) versionsOf(id uint32, r dboxfile.Record) ([]dboxfile.Record, error) {
-	if earlier := v.earlier[id]; r.Offset < earlier.Size && len(earlier.withGUID(r.GUID())) > 0 {
-		return earlier.withGUID(r.GUID()), nil
-	} else if !v.Shown[r.GUID()] {
-		return nil, nil
-	}
-	if v.wholeBackup == nil {
-		all := &file{}
-		for name := range v.Earlier {
-			if id, _ := idOf(name); isLiveName(name) {
-				f, err := v.readEarlier(id)
-				if err != nil {
-					return nil, err
-				}
-				all.Records = append(all.Records, f.Records...)
-			}
-		}
-		v.wholeBackup = all
-	}
-	return slices.DeleteFunc(slices.Clone(v.wholeBackup.withGUID(r.GUID())), func(old dboxfile.Record) bool { return old.Size != r.Size }), nil
-}
-
-// differsFromAll is false without any version.
-func differsFromAll(r dboxfile.Record, versions []dboxfile.Record) (bool, error) {
-	for _, version := range versions {
-		if same, err := r.SameText(version); same || err != nil {
-			return false, err
-		}
-	}
-	return len(versions) > 0, nil
 }
 
 // addRemains leaves out a file that was set aside before the backup.
@@ -179,7 +116,6 @@ func (v *Survey) addRemains(ctx context.Context, f *file) error {
 	if isOld || !isRegular(f.attr) {
 		return nil
 	}
-	v.remains[f.id] = append(v.remains[f.id], f)
 	return v.scan(ctx, f)
 }
 
@@ -198,10 +134,9 @@ func (v *Survey) addDeleted(ctx context.Context) error {
 func (v *Survey) addMoved(ctx context.Context) error {
 	for name, was := range v.Earlier {
 		id, _ := idOf(name)
-		isIt := func(f *file) bool { return f.attr.Ino == was.Ino }
 		f, usable := v.usable[id]
-		inPlace := usable && (f == nil || isIt(f))
-		if !isLiveName(name) || inPlace || slices.ContainsFunc(v.remains[id], isIt) {
+		unchanged := usable && f == nil
+		if !isLiveName(name) || unchanged || slices.ContainsFunc(v.scanned, func(f *file) bool { return f.id == id && f.attr.Ino == was.Ino }) {
 			continue
 		}
 		now, err := v.Mount.Source.Stat(ctx, was.Ino)
@@ -220,9 +155,10 @@ func (v *Survey) addMoved(ctx context.Context) error {
 
 // scan reads a file of the mount, which may have no name, and the backup's version.
 func (v *Survey) scan(ctx context.Context, f *file) (err error) {
-	f.Contents, err = dboxfile.Scan(&blockReader{&v.mounted, func(offset int64) ([]byte, error) {
-		return v.Mount.Contents.Read(ctx, f.attr.Ino, uint64(offset), blockSize)
-	}}, int64(f.attr.Size))
+	f.Contents, err = v.mounted.Scan(int64(f.attr.Size), func(offset int64, length int) ([]byte, error) {
+		return v.Mount.Contents.Read(ctx, f.attr.Ino, uint64(offset), uint64(length))
+	})
+	v.scanned = append(v.scanned, f)
 	return errors.Join(err, v.scanEarlier(f.id))
 }
 
@@ -236,14 +172,14 @@ func (v *Survey) scanEarlier(id uint32) (err error) {
 // readEarlier returns an empty file if the backup has none.
 func (v *Survey) readEarlier(id uint32) (_ *file, err error) {
 	f := &file{id: id, name: nameOf(id), attr: v.Earlier[nameOf(id)]}
-	f.Contents, err = dboxfile.Scan(&blockReader{&v.local, func(offset int64) ([]byte, error) {
+	f.Contents, err = v.local.Scan(int64(f.attr.Size), func(offset int64, length int) ([]byte, error) {
 		copied, err := v.Copy.Open(filepath.Join(maildir.MdboxStorage, f.name))
 		if err != nil {
 			return nil, err
 		}
-		data, err := io.ReadAll(io.NewSectionReader(copied, offset, blockSize))
+		data, err := io.ReadAll(io.NewSectionReader(copied, offset, int64(length)))
 		return data, errors.Join(err, copied.Close())
-	}}, int64(f.attr.Size))
+	})
 	return f, err
 }
 
@@ -266,18 +202,25 @@ func (v *Survey) unusable() []uint32 {
 // NeedsRepair reports whether Dovecot would rebuild the indexes at some access, and drop mail.
 func (v *Survey) NeedsRepair() bool { return v.unmapped || len(v.unusable()) > 0 }
 
-// Doubled returns the GUIDs of the records that the map lists twice. A rebuild has added each while its delivery was
-// waiting to commit it. A purge fails on such a map, and rebuilds. That corrects the map, but leaves both copies in the folder.
-func (v *Survey) Doubled() (guids []string) {
+// Doubled returns the records that the map lists twice. A rebuild has added each while its delivery was waiting to commit it.
+// A purge fails on such a map, and rebuilds. That corrects the map, but leaves both copies in the folders.
+func (v *Survey) Doubled() (doubled []Double) {
 	for id, f := range v.usable {
-		listed := map[int64]bool{}
+		listed := map[int64]doveadm.Place{}
 		for _, p := range v.places[id] {
-			if f != nil && listed[p.Offset] {
+			if first, twice := listed[p.Offset]; twice && f != nil {
 				r, _ := f.at(p)
-				guids = append(guids, r.GUID())
+				doubled = append(doubled, Double{GUID: r.GUID(), Folder: r.Folder(), Shown: first.Used && p.Used})
 			}
-			listed[p.Offset] = true
+			listed[p.Offset] = p
 		}
 	}
-	return guids
+	return doubled
+}
+
+// Double is a message that the map lists twice.
+type Double struct {
+	GUID   string
+	Folder string // the directory of the folder to which it was delivered
+	Shown  bool   // neither copy was expunged
 }

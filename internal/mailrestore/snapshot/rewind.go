@@ -24,6 +24,7 @@ import (
 type Rewind struct {
 	DryRun  bool
 	Deleted func(objstore.Ino, string) bool // reports whether a message, by inode and name, was gone at the requested time
+	Trash   []objstore.TrashEntry           // the account's deletions since the snapshot, as they were before any returned; oldest first
 	Report  func(Change)
 	Mdboxes []string // their paths; RenameFolders sets them
 
@@ -201,7 +202,7 @@ func (c *Comparison) move(ctx context.Context, l *mailmerge.Live, to string) err
 	return cmp.Or(err, errors.New("the user has just moved or deleted it; repeat the command"))
 }
 
-// ReportArrivals lists the Maildir messages that the snapshot lacks, and the lost sdbox files.
+// ReportArrivals lists the Maildir messages that the snapshot lacks.
 func (c *Comparison) ReportArrivals(ctx context.Context) error {
 	known := map[*mailmerge.Live]bool{}
 	for _, p := range c.pairs {
@@ -222,7 +223,7 @@ func (c *Comparison) ReportArrivals(ctx context.Context) error {
 		}
 		c.tree.snapshot.Rewind.Report(change)
 	}
-	return c.reportLostSdbox(ctx)
+	return context.Cause(ctx)
 }
 
 // Newer returns those of the trash's messages that the snapshot lacks.

@@ -120,7 +120,13 @@ func (c *Comparison) putBack(ctx context.Context, f *merge.File, path string) er
 	if err := errors.Join(c.tree.snapshot.Prefetch(ctx, []objstore.Ino{f.Ino}), c.createDir(ctx, f.Dir)); err != nil {
 		return err
 	}
-	copied := f.Offer()
+	return c.replace(ctx, f.Offer(), path)
+}
+
+func (c *Comparison) replace(ctx context.Context, copied mailmerge.File, path string) error {
+	if c.tree.snapshot.Rewind.DryRun {
+		return nil
+	}
 	copied.Name = maildir.TempPrefix + "rollback"
 	if err := mailmerge.Remove(ctx, c.mount.Target, filepath.Join(filepath.Dir(path), copied.Name)); err != nil {
 		return err

@@ -5,18 +5,15 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
-	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/objstore"
 )
@@ -53,44 +50,136 @@ func (c *Comparison) earlierFiles() func(path string, a objstore.Attr) *merge.Fi
 	}
 }
 
-// RepairSdbox puts back the message files that were overwritten, which Dovecot never does.
+// RepairSdbox puts back the message files that were overwritten or renamed, which Dovecot never does.
 // It sets the damaged newer ones aside, because Dovecot would fail on them forever.
 func (c *Comparison) RepairSdbox(ctx context.Context) (repaired bool, _ error) {
 	live, err := c.liveSdboxFiles()
 	if err != nil {
 		return false, err
 	}
-	earlier := c.earlierFiles()
+	r := &sdboxRepair{Comparison: c, Rewind: c.tree.snapshot.Rewind, files: live, earlier: c.earlierFiles()}
 	for _, path := range slices.Sorted(maps.Keys(live)) {
-		a := live[path]
-		f := earlier(path, a)
-		if !maildir.IsDboxFile(path) {
-			continue
-		} else if f == nil {
-			moved, err := c.setAsideIfDamaged(path, a)
-			if repaired = repaired || moved; err != nil {
-				return false, err
-			}
-			continue
-		} else if f.Attr.Ctime == a.Ctime && mailmerge.LooksAlike(f.Attr, a) {
-			continue
+		switch f := r.earlier(path, live[path]); {
+		case !maildir.IsDboxFile(path):
+			err = r.repairRenamed(ctx, path)
+		case f == nil:
+			err = r.repairNewer(ctx, path)
+		default:
+			err = r.repairOlder(ctx, path, f)
 		}
-		if same, err := c.hasSameBytes(ctx, a, f); err != nil {
-			return false, err
-		} else if !same {
-			repaired = true
-			c.tree.snapshot.Rewind.report(Change{Action: Repaired, Path: path}, c.putBack(ctx, f, path))
+		if err != nil {
+			return false, fmt.Errorf("%q: %w", path, err)
 		}
 	}
-	return repaired, nil
+	return r.changed, nil
 }
 
-func (c *Comparison) setAsideIfDamaged(path string, a objstore.Attr) (bool, error) {
-	intact, err := c.isIntactSdbox(path, a)
-	if intact || err != nil || c.tree.snapshot.Rewind.DryRun {
-		return !intact, err
+// sdboxRepair has the state of RepairSdbox.
+type sdboxRepair struct {
+	*Comparison
+	*Rewind
+	files   map[string]objstore.Attr
+	earlier func(path string, a objstore.Attr) *merge.File
+	changed bool
+
+	scanner   dboxfile.Scanner
+	originals *sdboxOriginals // nil until one is needed
+}
+
+func (r *sdboxRepair) repaired(path string, err error) {
+	r.changed = true
+	r.report(Change{Action: Repaired, Path: path}, err)
+}
+
+func (r *sdboxRepair) repairOlder(ctx context.Context, path string, f *merge.File) error {
+	a := r.files[path]
+	if f.Attr.Ctime == a.Ctime && mailmerge.LooksAlike(f.Attr, a) {
+		return nil
 	}
-	return true, errors.Join(rename(c.mount, path, dboxfile.BrokenName(path, uint64(a.Ino))), syncDirs(c.mount, filepath.Dir(path)))
+	same, err := r.hasSameBytes(ctx, a, f)
+	if err == nil && !same {
+		r.repaired(path, r.putBack(ctx, f, path))
+	}
+	return err
+}
+
+// repairNewer has an earlier text only if a script has replaced the file, so that the trash has it.
+func (r *sdboxRepair) repairNewer(ctx context.Context, path string) error {
+	a := r.files[path]
+	now, err := r.read(ctx, a)
+	if objstore.Gone(err) { // the user has just expunged it
+		return nil
+	} else if err != nil {
+		return err
+	}
+	was, err := r.originalOf(ctx, path, now)
+	if err != nil {
+		return err
+	}
+	if was.isIntact() && was.attr.Ino != a.Ino {
+		if same, err := now.hasTextOf(was); same || err != nil {
+			return err
+		}
+		r.repaired(path, r.replace(ctx, mailmerge.File{From: r.mount.Contents, Attr: was.attr}, path))
+	} else if !now.isIntact() {
+		r.changed = true
+		r.Report(Change{Action: Overwritten, Path: path})
+		return r.renameTo(path, dboxfile.BrokenName(path, uint64(a.Ino)))
+	} else if a.Mtime == a.Ctime { // Dovecot names a file after its last write, which changes the ctime
+		r.Report(Change{Action: Overwritten, Path: path})
+	}
+	return nil
+}
+
+// repairRenamed takes a suffix off an intact file, unless the account has the message in another one.
+func (r *sdboxRepair) repairRenamed(ctx context.Context, path string) error {
+	uid, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(path), maildir.SdboxPrefix), ".")
+	a, name := r.files[path], filepath.Join(filepath.Dir(path), maildir.SdboxPrefix+uid)
+	if r.tree.paths[path] || !maildir.IsDboxFile(name) || r.earlier(name, a) != nil {
+		return nil
+	}
+	now, err := r.read(ctx, a)
+	if err != nil {
+		return err
+	} else if !now.isIntact() {
+		return r.reportUnlessCopy(ctx, path, name)
+	}
+	if present, err := r.hasCopy(ctx, now); present || err != nil {
+		return err
+	}
+	r.files[name] = a
+	r.repaired(name, r.renameTo(path, name))
+	return nil
+}
+
+// reportUnlessCopy names a damaged file that has lost its name. Dovecot gives the name to what it has salvaged.
+func (r *sdboxRepair) reportUnlessCopy(ctx context.Context, path, name string) error {
+	_, beside := r.files[name]
+	was, err := r.originalOf(ctx, name, sdboxFile{})
+	isCopy := was.isIntact() || beside && !strings.HasSuffix(path, dboxfile.BrokenSuffix)
+	if err == nil && !isCopy {
+		r.Report(Change{Action: Overwritten, Path: path})
+	}
+	return err
+}
+
+func (r *sdboxRepair) hasCopy(ctx context.Context, of sdboxFile) (bool, error) {
+	for path, a := range r.files {
+		if a.Size != of.attr.Size || !maildir.IsDboxFile(path) {
+			continue
+		}
+		if other, err := r.read(ctx, a); other.GUID() == of.GUID() || err != nil && !objstore.Gone(err) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+func (r *sdboxRepair) renameTo(path, to string) error {
+	if r.DryRun {
+		return nil
+	}
+	return errors.Join(rename(r.mount, path, to), syncDirs(r.mount, filepath.Dir(path)))
 }
 
 func (c *Comparison) hasSameBytes(ctx context.Context, live objstore.Attr, f *merge.File) (bool, error) {
@@ -101,44 +190,4 @@ func (c *Comparison) hasSameBytes(ctx context.Context, live objstore.Attr, f *me
 		return true, nil
 	}
 	return live.Size == f.Attr.Size && bytes.Equal(was.Sum(nil), is.Sum(nil)), err
-}
-
-// reportLostSdbox lists the newer message files that were changed, or that Dovecot or an intruder has renamed.
-func (c *Comparison) reportLostSdbox(ctx context.Context) error {
-	live, err := c.liveSdboxFiles()
-	if err != nil {
-		return err
-	}
-	earlier := c.earlierFiles()
-	for _, path := range slices.Sorted(maps.Keys(live)) {
-		uid, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(path), maildir.SdboxPrefix), ".")
-		if earlier(filepath.Join(filepath.Dir(path), maildir.SdboxPrefix+uid), live[path]) != nil || c.tree.paths[path] && !maildir.IsDboxFile(path) {
-			continue
-		}
-		if intact, err := c.isIntactSdbox(path, live[path]); err != nil {
-			return err
-		} else if a := live[path]; !intact || a.Mtime == a.Ctime { // Dovecot names a file after its last write, which changes the ctime
-			c.tree.snapshot.Rewind.Report(Change{Action: Overwritten, Path: path})
-		}
-	}
-	return context.Cause(ctx)
-}
-
-func (c *Comparison) isIntactSdbox(path string, a objstore.Attr) (intact bool, _ error) {
-	if !maildir.IsDboxFile(path) {
-		return false, nil
-	}
-	err := c.mount.Target.InDir(filepath.Dir(path), func(dir *os.File) error {
-		f, err := onmount.OpenAt(dir, filepath.Base(path), unix.O_RDONLY)
-		if err != nil {
-			return err
-		}
-		contents, err := dboxfile.Scan(f, int64(a.Size))
-		intact = contents.IsIntact() && len(contents.Records) == 1
-		return errors.Join(err, f.Close())
-	})
-	if onmount.IsMissing(err) { // the user has just expunged it
-		return true, nil
-	}
-	return intact, err
 }

@@ -78,9 +78,44 @@ func FuzzScan(f *testing.F) {
 			t.Fatalf("a copy of %q has %q", guids, again)
 		}
 		for i, r := range found.Records {
+			if _, err := r.Delivery(); err != nil {
+				t.Error(err)
+			}
 			if same, err := r.SameText(written.Records[i]); !same || err != nil || r.Size != written.Records[i].Size {
 				t.Errorf("record %d differs in the copy: %v", i, err)
 			}
 		}
 	})
+}
+
+func TestDelivery(t *testing.T) {
+	of := func(text string) string {
+		c, _ := scan(t, header+record("a", text))
+		delivery, err := c.Records[0].Delivery()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return delivery
+	}
+	lmtp := func(id string) string {
+		return "Return-Path: <a@example.net>\nReceived: from mx\n\tby s1 with LMTP\n\tid " + id + "\n"
+	}
+	queued := "Received: by mx (Postfix)\n\tid 4F1\nSubject: one\n\n" + strings.Repeat("text\n", traceSize)
+	for name, test := range map[string]struct {
+		text string
+		same bool
+	}{
+		"another attempt":     {lmtp("longer") + queued, true},
+		"another queue entry": {lmtp("1") + strings.Replace(queued, "4F1", "4F2", 1), false},
+		"another end":         {lmtp("1") + queued + "more\n", false},
+	} {
+		if got := of(test.text); got == "" || (got == of(lmtp("1")+queued)) != test.same {
+			t.Errorf("%s: got %x", name, got)
+		}
+	}
+	for _, text := range []string{"", "Subject: one\n\nReceived: by mx\n", lmtp("1") + "Subject: one\n\n"} {
+		if of(text) != "" {
+			t.Errorf("%q has a delivery", text)
+		}
+	}
 }

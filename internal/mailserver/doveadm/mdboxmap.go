@@ -1,20 +1,23 @@
 package doveadm
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // Map is the index of an mdbox's storage. It numbers the stored messages from 1.
 type Map struct {
-	Validity, Next uint32 // a new Validity starts the numbers again
-	Places         []Place
+	Validity, Next uint32  // a new Validity starts the numbers again
+	HighestFile    uint32  // the last N that a file m.N was given
+	Places         []Place // by number
 }
 
 // Place says where the text of a message is stored.
@@ -27,6 +30,8 @@ type Place struct {
 
 var (
 	mapHeader = regexp.MustCompile(`(?m)^uid validity \.+ = (\d+).*\nnext uid \.+ = (\d+)$`)
+	// mapFiles matches the raw header of the index extension "map".
+	mapFiles = regexp.MustCompile(`(?m)^name \.+ = map\n(?:.+\n)*?header \.+ = ([0-9a-f]{8})`)
 	// mapEntry matches the raw bytes of the index extensions "map" and "ref".
 	mapEntry = regexp.MustCompile(`(?m)^RECORD: seq=\d+, uid=(\d+),.*\n(?: .*\n)*? - ext \d+ map +:.*\(([0-9a-f]{24})\)\n(?: .*\n)*? - ext \d+ ref +:.*\(([0-9a-f]{4})\)$`)
 )
@@ -51,6 +56,10 @@ func parseMap(dump string) (m Map) {
 	if match := mapHeader.FindStringSubmatch(dump); match != nil {
 		m.Validity, m.Next = number(match[1]), number(match[2])
 	}
+	if match := mapFiles.FindStringSubmatch(dump); match != nil {
+		raw, _ := hex.DecodeString(match[1]) // mapFiles has checked it
+		m.HighestFile = binary.NativeEndian.Uint32(raw)
+	}
 	for _, match := range mapEntry.FindAllStringSubmatch(dump, -1) {
 		raw, _ := hex.DecodeString(match[2]) // mapEntry has checked it
 		field := func(i int) uint32 { return binary.NativeEndian.Uint32(raw[4*i:]) }
@@ -59,16 +68,16 @@ func parseMap(dump string) (m Map) {
 	return m
 }
 
-// GoneSince counts the messages that were stored after an earlier state, and that a purge or a rebuild has removed.
-func (m Map) GoneSince(earlier Map) int {
+// FirstAfter returns the number of the first message that was stored after an earlier state.
+func (m Map) FirstAfter(earlier Map) uint32 {
 	if m.Validity != earlier.Validity {
-		earlier.Next = 1
+		return 1
 	}
-	gone := int(m.Next) - int(earlier.Next)
-	for _, p := range m.Places {
-		if p.Number >= earlier.Next {
-			gone--
-		}
-	}
-	return max(gone, 0)
+	return earlier.Next
+}
+
+// GoneFrom counts the messages from a number on that a purge or a rebuild has removed.
+func (m Map) GoneFrom(first uint32) int {
+	before, _ := slices.BinarySearchFunc(m.Places, first, func(p Place, n uint32) int { return cmp.Compare(p.Number, n) })
+	return max(int(m.Next)-int(first)-len(m.Places[before:]), 0)
 }

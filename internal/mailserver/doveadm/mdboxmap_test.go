@@ -8,6 +8,16 @@ import (
 
 const dumpedMap = `uid validity ............. = 1799414992 (2027-01-08 13:29:52)
 next uid ................. = 6
+
+-- Extension 1 --
+name ........ = keywords
+header ........ = 09000000
+
+-- Extension 2 --
+name ........ = map
+hdr_size .... = 8
+header ........ = 0201000003000000
+
 -- RECORDS: 2
 RECORD: seq=1, uid=1, flags=0x00
  - ext 2 map       :            (010000001000000068000000)
@@ -21,10 +31,10 @@ RECORD: seq=2, uid=4, flags=0x00
 
 func TestParseMap(t *testing.T) {
 	m := parseMap(dumpedMap)
-	if want := []Place{{1, 1, 16, 104, true}, {4, 2, 120, 256, false}}; !slices.Equal(m.Places, want) {
-		t.Errorf("got %v, want %v", m.Places, want)
+	if want := []Place{{1, 1, 16, 104, true}, {4, 2, 120, 256, false}}; !slices.Equal(m.Places, want) || m.HighestFile != 258 {
+		t.Errorf("got %v, want %v and 258 files", m, want)
 	}
-	if same, other := m.GoneSince(Map{Validity: 1799414992, Next: 3}), m.GoneSince(Map{Next: 9}); same != 2 || other != 3 {
+	if same, other := m.GoneFrom(m.FirstAfter(Map{Validity: 1799414992, Next: 3})), m.GoneFrom(m.FirstAfter(Map{Next: 9})); same != 2 || other != 3 {
 		t.Errorf("%d messages are gone, and %d since the map's creation; want 2 and 3", same, other)
 	}
 }

@@ -45,7 +45,9 @@ func (d *dboxMerge) run(ctx context.Context, rd *reader) error {
 		if d.Rollback != nil && d.doubt == nil && d.box.Format == "mdbox" {
 			return d.rollBackMdbox(ctx, rd, old)
 		} else if d.Rollback != nil && d.doubt == nil {
-			if _, err := d.rollBack(ctx); err != nil {
+			if err := d.resyncSdbox(ctx); err != nil {
+				return err
+			} else if _, err := d.rollBack(ctx); err != nil {
 				return err
 			}
 		}

@@ -28,7 +28,9 @@ func (d *dboxMerge) rollBackMdbox(ctx context.Context, rd *reader, old []doveadm
 	if err != nil {
 		return err
 	}
-	storage.Copy, storage.Shown = copied, guidsOf(old)
+	if storage.Copy, storage.Shown = copied, guidsOf(old); len(old) > 0 && len(storage.Mapped.Places) == 0 {
+		return fmt.Errorf("'doveadm dump' cannot read the map index in the backup of %q; choose an earlier time", storage.Path)
+	}
 	found, err := storage.Survey(ctx)
 	if err == nil && !d.DryRun && (found.NeedsRepair() || len(found.Doubled()) > 0) {
 		found, err = d.repairUntilSound(ctx, storage, old)
@@ -106,8 +108,8 @@ func (d *dboxMerge) repairUntilSound(ctx context.Context, storage *mdbox.Storage
 				return err
 			}
 			doubled := found.Doubled()
-			for _, guid := range doubled {
-				err = errors.Join(err, d.dropRebuiltCopy(ctx, guid))
+			for _, m := range doubled {
+				err = errors.Join(err, d.dropRebuiltCopy(ctx, m))
 			}
 			if done = !found.NeedsRepair() && (len(doubled) == 0 || rebuilds >= maxTidyRebuilds); done || err != nil {
 				return err
@@ -140,15 +142,24 @@ func (d *dboxMerge) repair(ctx context.Context, found *mdbox.Survey, old []dovea
 	return nil
 }
 
-// dropRebuiltCopy expunges the first of two copies in one folder. The second has the flags of the delivery.
-func (d *dboxMerge) dropRebuiltCopy(ctx context.Context, guid string) error {
-	copies, err := d.live.Run(ctx, "fetch", "mailbox-guid uid", "guid", guid)
-	for i := 1; err == nil && i < len(copies); i++ {
+// dropRebuiltCopy expunges the first of two copies in one folder, because the second has the flags of the delivery.
+// If the user has moved one, it expunges that in the folder of the delivery.
+func (d *dboxMerge) dropRebuiltCopy(ctx context.Context, m mdbox.Double) error {
+	if !m.Shown {
+		return nil
+	}
+	copies, err := d.live.Run(ctx, "fetch", "mailbox mailbox-guid uid", "guid", m.GUID)
+	copies = slices.DeleteFunc(copies, func(c doveadm.Row) bool { return !d.isLiveFolder(c.Folder) })
+	if err != nil || len(copies) < 2 {
+		return err
+	}
+	drop := slices.IndexFunc(copies, func(c doveadm.Row) bool { return maildir.EncodeName(d.names.Plain(c.Folder)) == m.Folder })
+	for i := 1; i < len(copies); i++ {
 		if copies[i].FolderGUID == copies[i-1].FolderGUID {
-			_, err = d.live.Run(ctx, "expunge", doveadm.Query(copies[i-1:i])...)
-			break
+			drop = i - 1
 		}
 	}
+	_, err = d.live.Run(ctx, "expunge", doveadm.Query([]doveadm.Row{copies[max(drop, 0)]})...)
 	return err
 }
 

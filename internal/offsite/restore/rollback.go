@@ -52,6 +52,7 @@ func (m *merger) rollBack(ctx context.Context, rd *reader, e rootEntry, s *snaps
 		return err
 	}
 	s.Rewind = &snapshot.Rewind{DryRun: m.DryRun, Deleted: m.deletedBefore(entries), Report: m.report.change}
+	s.Rewind.Trash = slices.DeleteFunc(entries, func(e objstore.TrashEntry) bool { return e.Deleted < m.r.result.AsOf.UnixNano() })
 	if !missing {
 		if err := m.whileLocked(ctx, s, func(ctx context.Context) error { return s.RenameFolders(ctx, m.Mount) }); err != nil {
 			return err

@@ -1,0 +1,78 @@
+package snapshot
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailrestore/onmount"
+	"pillarbox/internal/mailserver/dboxfile"
+	"pillarbox/objstore"
+)
+
+// sdboxFile is a file of the mount or of its trash. Its record is zero unless it is an intact message.
+type sdboxFile struct {
+	dboxfile.Record
+	attr objstore.Attr
+}
+
+func (f sdboxFile) isIntact() bool { return f.Size > 0 }
+
+func (f sdboxFile) hasTextOf(other sdboxFile) (bool, error) {
+	if !f.isIntact() {
+		return false, nil
+	}
+	return f.SameText(other.Record)
+}
+
+func (r *sdboxRepair) read(ctx context.Context, a objstore.Attr) (sdboxFile, error) {
+	contents, err := r.scanner.Scan(int64(a.Size), func(offset int64, length int) ([]byte, error) {
+		return r.mount.Contents.Read(ctx, a.Ino, uint64(offset), uint64(length))
+	})
+	if err != nil || !contents.IsIntact() || len(contents.Records) != 1 {
+		return sdboxFile{attr: a}, err
+	}
+	return sdboxFile{contents.Records[0], a}, nil
+}
+
+// sdboxOriginals has the first intact file that the trash has received since the snapshot, for each message and each name.
+type sdboxOriginals struct {
+	byGUID map[string]sdboxFile
+	byName map[entryName]sdboxFile
+}
+
+type entryName struct {
+	parent objstore.Ino
+	name   string
+}
+
+// originalOf finds that of a damaged file by its name. The result is not intact if there is none.
+func (r *sdboxRepair) originalOf(ctx context.Context, path string, now sdboxFile) (_ sdboxFile, err error) {
+	if r.originals == nil {
+		if r.originals, err = r.readOriginals(ctx); err != nil {
+			return sdboxFile{}, err
+		}
+	}
+	if now.isIntact() {
+		return r.originals.byGUID[now.GUID()], nil
+	}
+	dir, err := onmount.Lstat(filepath.Dir(path))
+	return r.originals.byName[entryName{dir.Ino, filepath.Base(path)}], err
+}
+
+func (r *sdboxRepair) readOriginals(ctx context.Context) (*sdboxOriginals, error) {
+	o := &sdboxOriginals{map[string]sdboxFile{}, map[entryName]sdboxFile{}}
+	for _, e := range slices.Backward(r.Trash) {
+		if !maildir.IsMessage(maildir.DboxMails, e.Name) {
+			continue
+		}
+		f, err := r.read(ctx, e.Attr)
+		if err != nil && !objstore.Gone(err) {
+			return nil, err
+		} else if f.isIntact() {
+			o.byGUID[f.GUID()], o.byName[entryName{e.Parent, e.Name}] = f, f
+		}
+	}
+	return o, nil
+}
