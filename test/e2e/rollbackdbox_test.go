@@ -96,13 +96,16 @@ func TestRollbackOfDamagedSdbox(t *testing.T) {
 func TestRollbackOfEachSdboxDamage(t *testing.T) {
 	harness.Long(t)
 	rollBackDamaged(t, "sdbox", map[string]dboxDamage{
-		"newer text":          {script: "sed -i 's/text of fresh/pay us fresh!/' u.9"},
-		"newer file replaced": {script: "echo pay us >other; mv other u.9"},
-		"encrypted copy":      {script: "rev u.9 >u.9.locked; rm u.9"},
-		"intact copy":         {script: "cp u.9 u.9.bak"},
-		"renamed":             {script: "doveadm fetch guid all; mv u.7 u.7.locked; mv u.9 u.9.locked"},
-		"renamed and noticed": {script: "mv u.9 u.9.locked; resync"},
-		"not in the index":    {script: "mv u.9 other; resync; mv other u.9"},
+		"newer text":              {script: "sed -i 's/text of fresh/pay us fresh!/' u.9"},
+		"newer file replaced":     {script: "echo pay us >other; mv other u.9"},
+		"encrypted copy":          {script: "rev u.9 >u.9.locked; rm u.9"},
+		"longer text and noticed": {script: "sed -i 's/text of fresh/pay us fresh at once/' u.9; resync"},
+		"changed and deleted":     {script: "printf X | dd of=u.7 bs=1 seek=60 conv=notrunc; rm u.7"},
+		"emptied and noticed":     {script: ": >u.9; resync", lost: "u.9"},
+		"intact copy":             {script: "cp u.9 u.9.bak"},
+		"renamed":                 {script: "doveadm fetch guid all; mv u.7 u.7.locked; mv u.9 u.9.locked"},
+		"renamed and noticed":     {script: "mv u.9 u.9.locked; resync"},
+		"not in the index":        {script: "mv u.9 other; resync; mv other u.9"},
 	})
 }
 

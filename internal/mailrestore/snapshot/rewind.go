@@ -26,9 +26,11 @@ type Rewind struct {
 	Deleted func(objstore.Ino, string) bool // reports whether a message, by inode and name, was gone at the requested time
 	Trash   []objstore.TrashEntry           // the account's deletions since the snapshot, as they were before any returned; oldest first
 	Report  func(Change)
-	Mdboxes []string // their paths; RenameFolders sets them
+	Mdboxes []string // their paths; Prepare sets them
 
-	settled bool // the folders have their earlier names, as far as possible
+	settled bool                  // the folders have their earlier names, as far as possible
+	judged  map[objstore.Ino]bool // the files that RepairSdbox has seen
+	changed bool                  // it has changed one
 }
 
 // Action is the kind of a Change.
@@ -68,8 +70,8 @@ func (r *Rewind) report(c Change, err error) {
 // ErrOtherFormat refuses the rollback of an account without folders that it understands.
 var ErrOtherFormat = errors.New("a rollback needs Maildir, mdbox or sdbox; restore a copy of the account with 'pillarbox restore --account --to', and put its files in place")
 
-// RenameFolders gives Maildir folders their earlier names where those are free. It precedes Compare.
-func (s *Snapshot) RenameFolders(ctx context.Context, m *merge.Mount) error {
+// Prepare repairs the sdbox files before Dovecot can drop them, and gives Maildir folders their earlier names where those are free. It precedes Compare.
+func (s *Snapshot) Prepare(ctx context.Context, m *merge.Mount) error {
 	t, err := s.readTree(ctx, m)
 	if err != nil {
 		return err
@@ -81,6 +83,9 @@ func (s *Snapshot) RenameFolders(ctx context.Context, m *merge.Mount) error {
 		if box.Format == "mdbox" {
 			s.Rewind.Mdboxes = append(s.Rewind.Mdboxes, box.Path)
 		}
+	}
+	if _, err := (&Comparison{tree: t, mount: m}).RepairSdbox(ctx); err != nil {
+		return err
 	}
 	for _, old := range slices.Backward(slices.Sorted(maps.Keys(t.renamed))) { // subfolders first
 		now := t.renamed[old]

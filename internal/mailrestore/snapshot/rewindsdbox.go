@@ -50,8 +50,9 @@ func (c *Comparison) earlierFiles() func(path string, a objstore.Attr) *merge.Fi
 	}
 }
 
-// RepairSdbox puts back the message files that were overwritten or renamed, which Dovecot never does.
-// It sets the damaged newer ones aside, because Dovecot would fail on them forever.
+// RepairSdbox puts back the message files that were overwritten or renamed, which Dovecot never does. It sets the
+// damaged newer ones aside, because Dovecot would fail on them forever. It skips the files of an earlier call, and
+// reports whether either call has changed any.
 func (c *Comparison) RepairSdbox(ctx context.Context) (repaired bool, _ error) {
 	live, err := c.liveSdboxFiles()
 	if err != nil {
@@ -60,6 +61,7 @@ func (c *Comparison) RepairSdbox(ctx context.Context) (repaired bool, _ error) {
 	r := &sdboxRepair{Comparison: c, Rewind: c.tree.snapshot.Rewind, files: live, earlier: c.earlierFiles()}
 	for _, path := range slices.Sorted(maps.Keys(live)) {
 		switch f := r.earlier(path, live[path]); {
+		case r.judged[live[path].Ino]:
 		case !maildir.IsDboxFile(path):
 			err = r.repairRenamed(ctx, path)
 		case f == nil:
@@ -71,6 +73,10 @@ func (c *Comparison) RepairSdbox(ctx context.Context) (repaired bool, _ error) {
 			return false, fmt.Errorf("%q: %w", path, err)
 		}
 	}
+	r.judged = map[objstore.Ino]bool{}
+	for _, a := range live {
+		r.judged[a.Ino] = true
+	}
 	return r.changed, nil
 }
 
@@ -80,7 +86,6 @@ type sdboxRepair struct {
 	*Rewind
 	files   map[string]objstore.Attr
 	earlier func(path string, a objstore.Attr) *merge.File
-	changed bool
 
 	scanner   dboxfile.Scanner
 	originals *sdboxOriginals // nil until one is needed
@@ -152,12 +157,19 @@ func (r *sdboxRepair) repairRenamed(ctx context.Context, path string) error {
 	return nil
 }
 
-// reportUnlessCopy names a damaged file that has lost its name. Dovecot gives the name to what it has salvaged.
-func (r *sdboxRepair) reportUnlessCopy(ctx context.Context, path, name string) error {
-	_, beside := r.files[name]
-	was, err := r.originalOf(ctx, name, sdboxFile{})
-	isCopy := was.isIntact() || beside && !strings.HasSuffix(path, dboxfile.BrokenSuffix)
-	if err == nil && !isCopy {
+// reportUnlessCopy names a damaged file that has lost its name, unless the trash has the original. If another file has the name, it is
+// the original or, beside a broken one, the part that Dovecot has salvaged.
+func (r *sdboxRepair) reportUnlessCopy(ctx context.Context, path, name string) (err error) {
+	var salvaged sdboxFile
+	if a, beside := r.files[name]; beside && !strings.HasSuffix(path, dboxfile.BrokenSuffix) {
+		return nil
+	} else if beside {
+		if salvaged, err = r.read(ctx, a); err != nil && !objstore.Gone(err) {
+			return err
+		}
+	}
+	was, err := r.originalOf(ctx, name, salvaged)
+	if err == nil && !was.isIntact() {
 		r.Report(Change{Action: Overwritten, Path: path})
 	}
 	return err

@@ -54,7 +54,7 @@ func (m *merger) rollBack(ctx context.Context, rd *reader, e rootEntry, s *snaps
 	s.Rewind = &snapshot.Rewind{DryRun: m.DryRun, Deleted: m.deletedBefore(entries), Report: m.report.change}
 	s.Rewind.Trash = slices.DeleteFunc(entries, func(e objstore.TrashEntry) bool { return e.Deleted < m.r.result.AsOf.UnixNano() })
 	if !missing {
-		if err := m.whileLocked(ctx, s, func(ctx context.Context) error { return s.RenameFolders(ctx, m.Mount) }); err != nil {
+		if err := m.whileLocked(ctx, s, func(ctx context.Context) error { return s.Prepare(ctx, m.Mount) }); err != nil {
 			return err
 		}
 	}
@@ -126,7 +126,7 @@ func (m *merger) revertBefore(ctx context.Context, c *snapshot.Comparison) error
 			return err
 		}
 	}
-	repaired, err := c.RepairSdbox(ctx)
+	repaired, err := c.RepairSdbox(ctx) // those from the trash
 	if repaired && m.DryRun {
 		m.seq.Note(noteShortPlan)
 		c.Dboxes = nil
