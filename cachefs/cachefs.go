@@ -36,6 +36,8 @@ type FS struct {
 	ahead  *ahead             // nil: no messages are read ahead
 	wg     sync.WaitGroup     // uploads and prefetches
 
+	dirLocks dirLocks
+
 	mutable mutableFiles
 	noSpace lastRefusal
 	shared  shared

@@ -278,8 +278,7 @@ func (q *request) putObjectACL() error {
 	if err != nil {
 		return err
 	}
-	v.Grants = grants
-	if err := q.b.SaveObject(q.ctx, v); err != nil {
+	if err := q.b.ChangeObject(q.ctx, v, func(v *objects.Version) error { v.Grants = grants; return nil }); err != nil {
 		return err
 	}
 	q.versionHeader(v)

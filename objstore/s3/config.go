@@ -227,8 +227,7 @@ func (q *request) setTags(action string, status int, read bool) error {
 			return err
 		}
 	}
-	v.Tags = tags
-	if err := q.b.SaveObject(q.ctx, v); err != nil {
+	if err := q.b.ChangeObject(q.ctx, v, func(v *objects.Version) error { v.Tags = tags; return nil }); err != nil {
 		return err
 	}
 	q.versionHeader(v)

@@ -150,13 +150,16 @@ func (q *request) putRetention() error {
 			return objects.Fail("MalformedXML")
 		}
 	}
-	weaker := until.Before(v.Until) || v.Mode == objects.Compliance && x.Mode != objects.Compliance || v.Mode == objects.Governance && x.Mode == ""
-	change := weaker || v.Mode == objects.Governance && x.Mode == objects.Compliance
-	if v.Mode != "" && v.Until.After(q.now) && change && !(v.Mode == objects.Governance && q.b.Bypass(v)) {
-		return objects.FailWith("AccessDenied", "The retention may only become longer.")
-	}
-	v.Mode, v.Until = x.Mode, until
-	if err := q.b.SaveObject(q.ctx, v); err != nil {
+	err = q.b.ChangeObject(q.ctx, v, func(v *objects.Version) error {
+		weaker := until.Before(v.Until) || v.Mode == objects.Compliance && x.Mode != objects.Compliance || v.Mode == objects.Governance && x.Mode == ""
+		change := weaker || v.Mode == objects.Governance && x.Mode == objects.Compliance
+		if v.Mode != "" && v.Until.After(q.now) && change && !(v.Mode == objects.Governance && q.b.Bypass(v)) {
+			return objects.FailWith("AccessDenied", "The retention may only become longer.")
+		}
+		v.Mode, v.Until = x.Mode, until
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	return q.done(http.StatusOK)
@@ -192,8 +195,7 @@ func (q *request) putLegalHold() error {
 	if x.Status != "ON" && x.Status != "OFF" {
 		return objects.Fail("MalformedXML")
 	}
-	v.Hold = x.Status == "ON"
-	if err := q.b.SaveObject(q.ctx, v); err != nil {
+	if err := q.b.ChangeObject(q.ctx, v, func(v *objects.Version) error { v.Hold = x.Status == "ON"; return nil }); err != nil {
 		return err
 	}
 	return q.done(http.StatusOK)

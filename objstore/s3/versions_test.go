@@ -78,6 +78,9 @@ func (o *openBucket) must(err error) {
 func (o *openBucket) setVersioning(state string) {
 	o.Rec.Versioning = state
 	o.must(o.Save(o.t.Context()))
+	bound, err := o.g.store.LoadBucket(o.t.Context(), "b") // the first load rewrites the record
+	o.must(err)
+	o.Bucket = bound
 }
 
 func (o *openBucket) do(method, target, body string) *httptest.ResponseRecorder {

@@ -164,12 +164,13 @@ func (g *Store) checkRecord(ctx context.Context, b *Bucket) error {
 	case b.Rec.Bound == nil:
 		// Read again: the user lookup may have been slow, and the record is saved whole.
 		var rec BucketRecord
-		if _, err := ReadRecord(ctx, b.NS, b.Dir, BucketAttr, &rec); err != nil {
+		if b.stored, err = readRecord(ctx, b.NS, b.Dir, BucketAttr, &rec); err != nil {
 			return err
 		}
 		if b.Rec = rec; rec.Bound == nil {
 			b.Rec.Bound = &Binding{Dir: b.Dir, OwnerCreated: owner.Created}
-			if err := b.Save(ctx); err != nil && !errors.Is(err, objstore.NoSpace) && !errors.Is(err, objstore.TooBig) {
+			err := b.Save(ctx)
+			if canWait := errors.Is(err, objstore.NoSpace) || errors.Is(err, objstore.TooBig) || errors.Is(err, errOvertaken); err != nil && !canWait {
 				return err
 			}
 		}

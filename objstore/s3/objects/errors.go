@@ -94,6 +94,7 @@ var codes = map[string]codeInfo{
 	"NoSuchVersion":                        {404, "The specified version does not exist."},
 	"NotImplemented":                       {501, "A header or query that you provided implies functionality that is not implemented."},
 	"NotModified":                          {304, "Not Modified"},
+	"OperationAborted":                     {409, "Another request has changed the bucket's settings meanwhile. Try again."},
 	"ObjectLockConfigurationNotFoundError": {404, "Object Lock configuration does not exist for this bucket."},
 	"OwnershipControlsNotFoundError":       {404, "The bucket ownership controls were not found."},
 	"PreconditionFailed":                   {412, "At least one of the preconditions that you specified did not hold."},

@@ -55,11 +55,13 @@ func (b *Bucket) ETag(ctx context.Context, v *Version) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("MD5 of %s/%s: %w", b.Name, v.Key, err)
 	}
-	o := v.Object
-	o.ETag, o.Size, o.Mtime, o.Hashed = sum, v.Attr.Size, v.Attr.Mtime, v.Attr.Ctime
 	v.ETag = sum
+	err = b.rewriteObject(ctx, v, func(now *Version) error {
+		now.ETag, now.Hashed = sum, v.Attr.Ctime
+		return nil
+	})
 	// Where it cannot be kept, it is made again.
-	if err := WriteRecord(ctx, b.NS, v.Attr.Ino, ObjectAttr, &o); err != nil && !IsGone(err) && !errors.Is(err, objstore.NoSpace) {
+	if err != nil && !IsGone(err) && !errors.Is(err, objstore.NoSpace) {
 		return "", err
 	}
 	return sum, nil

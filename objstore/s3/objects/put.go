@@ -276,15 +276,32 @@ func (b *Bucket) install(ctx context.Context, key string, o *Object, ino objstor
 	return &Version{Key: key, place: at, Object: *o, Latest: true}, nil
 }
 
-// SaveObject keeps what was changed about a version.
-func (b *Bucket) SaveObject(ctx context.Context, v *Version) error {
-	o := v.Object
-	if isFile(&v.Attr) {
-		o.Size, o.Mtime = v.Attr.Size, v.Attr.Mtime
+// ChangeObject durably applies a change to a version's record. The change gets the record as it is now.
+func (b *Bucket) ChangeObject(ctx context.Context, v *Version, change func(*Version) error) error {
+	if err := b.rewriteObject(ctx, v, change); err != nil {
+		return err
 	}
-	if v.Version == "" || strings.HasSuffix(v.Version, nullName) && !b.Versioned() {
-		o.Version = ""
-	}
-	o.fit()
-	return commitRecord(ctx, b.NS, v.Attr.Ino, ObjectAttr, &o)
+	return b.NS.Sync(ctx, v.Attr.Ino) // see commitRecord
+}
+
+// rewriteObject reads the record again under its lock, so that it undoes no ACL, hold or other change since v was loaded.
+func (b *Bucket) rewriteObject(ctx context.Context, v *Version, change func(*Version) error) error {
+	return b.withRecordOf(ctx, v.Attr.Ino, func(ctx context.Context) error {
+		now := &Version{Key: v.Key, place: v.place, Latest: v.Latest}
+		if _, err := ReadRecord(ctx, b.NS, v.Attr.Ino, ObjectAttr, &now.Object); err != nil {
+			return err
+		}
+		b.reconcile(now)
+		if err := change(now); err != nil {
+			return err
+		}
+		if isFile(&v.Attr) {
+			now.Size, now.Mtime = v.Attr.Size, v.Attr.Mtime
+		}
+		if now.Version = v.Version; strings.HasSuffix(v.Version, nullName) && !b.Versioned() {
+			now.Version = ""
+		}
+		now.fit()
+		return WriteRecord(ctx, b.NS, v.Attr.Ino, ObjectAttr, &now.Object)
+	})
 }

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -105,8 +106,8 @@ type Bucket struct {
 	Own  bool // a volume of its own
 	Rec  BucketRecord
 
-	keyLocks *keyLocks  // the gateway's
-	mboxes   *mboxCache // the gateway's
+	stored []byte     // Rec as Save expects to find it
+	mboxes *mboxCache // the gateway's
 
 	domain  bool // a mail domain: all of it counts as mail
 	markers markerCache
@@ -132,9 +133,9 @@ func (g *Store) LoadBucket(ctx context.Context, name string) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("look for bucket %s: %w", name, err)
 	}
-	b := &Bucket{NS: g.NS, Name: name, Dir: a.Ino, Own: a.Ino.IsVolumeRoot(), keyLocks: &g.keyLocks, mboxes: &g.mboxes}
+	b := &Bucket{NS: g.NS, Name: name, Dir: a.Ino, Own: a.Ino.IsVolumeRoot(), mboxes: &g.mboxes}
 	b.Rec.Created = time.Unix(0, a.Mtime).UTC() // unless S3 made it
-	if _, err := ReadRecord(ctx, g.NS, a.Ino, BucketAttr, &b.Rec); err != nil {
+	if b.stored, err = readRecord(ctx, g.NS, a.Ino, BucketAttr, &b.Rec); err != nil {
 		return nil, err
 	}
 	if err := g.checkRecord(ctx, b); err != nil {
@@ -145,9 +146,33 @@ func (g *Store) LoadBucket(ctx context.Context, name string) (*Bucket, error) {
 
 const TopDir = objstore.Ino(1)
 
-// Save keeps the bucket's record.
+// errOvertaken is the response of Amazon S3 to simultaneous changes of a bucket.
+var errOvertaken = Fail("OperationAborted")
+
+// Save keeps the bucket's record. It fails rather than undo a change that followed LoadBucket.
 func (b *Bucket) Save(ctx context.Context) error {
-	return commitRecord(ctx, b.NS, b.Dir, BucketAttr, &b.Rec)
+	wanted, err := json.Marshal(&b.Rec)
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", BucketAttr, err)
+	}
+	return b.withRecordOf(ctx, b.Dir, func(ctx context.Context) error {
+		current, err := readRecord(ctx, b.NS, b.Dir, BucketAttr, new(BucketRecord))
+		if err != nil {
+			return err
+		} else if !bytes.Equal(current, b.stored) && !bytes.Equal(current, wanted) {
+			return errOvertaken
+		}
+		if err = commitRecord(ctx, b.NS, b.Dir, BucketAttr, &b.Rec); err == nil {
+			b.stored = wanted
+		}
+		return err
+	})
+}
+
+// withRecordOf runs fn while no other gateway or mount rewrites an inode's record.
+func (b *Bucket) withRecordOf(ctx context.Context, ino objstore.Ino, fn func(context.Context) error) error {
+	dir, n := objstore.S3RecordLock(ino)
+	return b.NS.Exclusive(ctx, dir, n, fn)
 }
 
 // commitRecord writes a record and waits for stable storage, so that a crash
@@ -161,17 +186,23 @@ func commitRecord[R BucketRecord | Object | SwiftMetadata](ctx context.Context, 
 
 // ReadRecord decodes an attribute; ok is false if there is none.
 func ReadRecord(ctx context.Context, ns Tree, ino objstore.Ino, name string, v any) (ok bool, err error) {
+	data, err := readRecord(ctx, ns, ino, name, v)
+	return data != nil, err
+}
+
+// readRecord also returns the attribute's value, or nil if there is none.
+func readRecord(ctx context.Context, ns Tree, ino objstore.Ino, name string, v any) ([]byte, error) {
 	data, err := ns.GetXattr(ctx, ino, name)
 	if errors.Is(err, objstore.NoAttr) {
-		return false, nil
+		return nil, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("read %s of inode %v: %w", name, ino, err)
+		return nil, fmt.Errorf("read %s of inode %v: %w", name, ino, err)
 	}
 	if err := json.Unmarshal(data, v); err != nil {
-		return false, fmt.Errorf("read %s of inode %v: %w: %w", name, ino, objstore.Corrupt, err)
+		return nil, fmt.Errorf("read %s of inode %v: %w: %w", name, ino, objstore.Corrupt, err)
 	}
-	return true, nil
+	return data, nil
 }
 
 func WriteRecord(ctx context.Context, ns Namespace, ino objstore.Ino, name string, v any) error {
@@ -229,8 +260,8 @@ func (b *Bucket) load(ctx context.Context, key string, p place) (*Version, error
 	return b.finishLoad(ctx, v)
 }
 
-// finishLoad is the part of load that follows reading the record.
-func (b *Bucket) finishLoad(ctx context.Context, v *Version) (*Version, error) {
+// reconcile fits a record that was just read to its file and its bucket.
+func (b *Bucket) reconcile(v *Version) {
 	if v.Attr.IsDir() {
 		v.Attr.Size, v.Attr.Mtime = 0, v.Mtime
 	} else if v.Size != v.Attr.Size || v.Mtime != v.Attr.Mtime {
@@ -242,6 +273,11 @@ func (b *Bucket) finishLoad(ctx context.Context, v *Version) (*Version, error) {
 	if v.Owner == "" {
 		v.Owner = b.Rec.Owner
 	}
+}
+
+// finishLoad is the part of load that follows reading the record.
+func (b *Bucket) finishLoad(ctx context.Context, v *Version) (*Version, error) {
+	b.reconcile(v)
 	if !b.showMail {
 		if mail, err := b.isMail(ctx, v); err != nil {
 			return nil, err

@@ -17,9 +17,8 @@ type Store struct {
 	// VolumeUsage returns a volume's counters. It may be nil.
 	VolumeUsage func(ctx context.Context, vol objstore.VolumeID) (files, bytes uint64, err error)
 
-	usage    usage
-	keyLocks keyLocks
-	mboxes   mboxCache
-	pins     grantPins
-	counts   recentCounts
+	usage  usage
+	mboxes mboxCache
+	pins   grantPins
+	counts recentCounts
 }

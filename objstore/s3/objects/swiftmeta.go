@@ -81,7 +81,7 @@ func (g *Store) ReadMetadata(ctx context.Context, dir objstore.Ino, owner *User)
 // ChangeMetadata merges changes under a lock, so that a concurrent request cannot
 // bring back a revoked key.
 func (g *Store) ChangeMetadata(ctx context.Context, dir objstore.Ino, owner *User, changes MetadataChanges) error {
-	lock := &Bucket{NS: g.NS, Dir: dir, keyLocks: &g.keyLocks}
+	lock := &Bucket{NS: g.NS, Dir: dir}
 	return lock.exclusive(ctx, "", func(ctx context.Context) error {
 		m, err := g.ReadMetadata(ctx, dir, owner)
 		if err != nil {

@@ -61,6 +61,7 @@ var swiftCodes = map[string]struct {
 	"NoSuchBucket":        {http.StatusNotFound, "The container does not exist."},
 	"NoSuchKey":           {http.StatusNotFound, "The object does not exist."},
 	"BucketAlreadyExists": {http.StatusConflict, "The container name is taken. All users share one set of names."},
+	"OperationAborted":    {http.StatusConflict, "Another request has changed the container meanwhile. Try again."},
 	"BucketNotEmpty":      {http.StatusConflict, "The container is not empty."},
 }
 
