@@ -191,7 +191,9 @@ func (l *segList) write(bs *buffers, off uint64, p []byte) (added int64, dead []
 		return grown, nil
 	}
 	room := len(p)
-	if fillsNextChunk := i >= 0 && (*l)[i].end() == off && (*l)[i].n == objstore.ChunkSize; fillsNextChunk || room >= bulkWrite {
+	appends := i >= 0 && (*l)[i].end() == off
+	followsFullChunk := appends && (*l)[i].n == objstore.ChunkSize
+	if followsFullChunk || room >= bulkWrite {
 		room = objstore.ChunkSize
 	}
 	b := &body{data: append(bs.get(room), p...), cost: int64(len(p))}

@@ -31,7 +31,7 @@ func (r *run) newClashes() *clashes {
 
 // check examines an entry of the source.
 func (c *clashes) check(e *entry) {
-	if !e.inMaildir || e.kind != fileKind && e.kind != linkKind && e.kind != symlinkKind {
+	if isCopied := e.kind == fileKind || e.kind == linkKind || e.kind == symlinkKind; !e.inMaildir || !isCopied {
 		return
 	}
 	if folder := folderOfMessage(e.rel); folder != "" {
@@ -46,7 +46,7 @@ func (c *clashes) checkKeywords(e *entry, folder string) {
 	_, flags, _ := strings.Cut(filepath.Base(e.rel), maildir.FlagsMark)
 	flags, _, _ = strings.Cut(flags, ",")
 	for _, letter := range flags {
-		if letter < 'a' || letter > 'z' || c.j.has(e.rel) {
+		if isKeyword := 'a' <= letter && letter <= 'z'; !isKeyword || c.j.has(e.rel) {
 			continue
 		}
 		c.loadKeywords(filepath.Dir(filepath.Dir(e.src)), folder)
@@ -83,7 +83,8 @@ func (c *clashes) willCopy(src, rel string) bool {
 	rec, known := c.j.file(rel)
 	isRecorded := func(st *unix.Stat_t) bool { return known && st.Size == rec.size && mtimeOf(st) == rec.mtime }
 	if unix.Lstat(c.dst(rel), &to) != nil {
-		return !isRecorded(&from) || !rec.durable
+		deletedByUser := isRecorded(&from) && rec.durable
+		return !deletedByUser
 	}
 	return isRecorded(&to)
 }
@@ -105,7 +106,10 @@ func readKeywords(path string) maildir.Keywords {
 func (c *clashes) checkState(e *entry) {
 	var st unix.Stat_t
 	name := filepath.Base(e.rel)
-	if c.j.resumed || !maildir.HasRole(name, maildir.FolderBound) || unix.Lstat(c.dst(e.rel), &st) != nil {
+	if c.j.resumed || !maildir.HasRole(name, maildir.FolderBound) {
+		return
+	}
+	if unix.Lstat(c.dst(e.rel), &st) != nil { // nothing is in the way
 		return
 	}
 	it, err := e.item()

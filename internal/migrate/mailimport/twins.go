@@ -97,15 +97,26 @@ func (t *twins) maildirOf(dir string) string {
 	if t.box.top != "" && within(t.box.top, dir) {
 		return t.box.top
 	}
-	parent := filepath.Dir(dir)
-	if isDotted(dir) && (HasMaildirParts(parent) || dir != t.root && IsFolderTree(parent)) {
-		return parent
+	if t.isDottedFolder(dir) {
+		return filepath.Dir(dir)
 	}
-	isUsers := func(dir string) bool { return t.store.Point == "" || t.store.Levels(dir) <= 0 }
-	for within(dir, t.root) && dir != parent && isUsers(parent) && HasMaildirParts(parent) { // LAYOUT=fs
-		dir, parent = parent, filepath.Dir(parent)
+	for within(dir, t.root) && t.isNestedFolder(dir) {
+		dir = filepath.Dir(dir)
 	}
 	return dir
+}
+
+// isDottedFolder reports whether a directory is a folder of a Maildir++.
+func (t *twins) isDottedFolder(dir string) bool {
+	parent := filepath.Dir(dir)
+	return isDotted(dir) && (HasMaildirParts(parent) || dir != t.root && IsFolderTree(parent))
+}
+
+// isNestedFolder reports whether a directory lies in another folder of the same user, as with Dovecot's LAYOUT=fs.
+func (t *twins) isNestedFolder(dir string) bool {
+	parent := filepath.Dir(dir)
+	inOneAccount := t.store.Point == "" || t.store.Levels(parent) <= 0
+	return dir != parent && inOneAccount && HasMaildirParts(parent)
 }
 
 func isDotted(path string) bool { return strings.HasPrefix(filepath.Base(path), ".") }
@@ -136,7 +147,8 @@ func (t *twins) offerConverted(e *entry, m *mboxFile, seg *segment) error {
 
 func (t *twins) add(it *item, o offer) {
 	rec, known := t.j.file(it.rel)
-	o.copied = known && rec.durable && rec.size == it.size && rec.mtime == it.mtime
+	unchanged := rec.size == it.size && rec.mtime == it.mtime
+	o.copied = known && rec.durable && unchanged
 	o.key, o.folder = t.keyFor(it), folderOfMessage(filepath.Join(t.dst, it.rel))
 	o.date, o.size = secondsOf(it.mtime), it.size
 	t.offers[t.top] = append(t.offers[t.top], &o)
@@ -161,14 +173,17 @@ func (t *twins) compare(ctx context.Context, top string, offers []*offer) error 
 		default:
 			t.present[o.key], t.paths[l.Path] = true, true
 		}
-		if listed := t.imported(o) || l != nil && t.owns(l); !missing && !listed {
+		ownsTwin := l != nil && t.owns(l)
+		if inJournal := t.imported(o) || ownsTwin; !missing && !inJournal {
 			t.heldBytes, t.heldMessages = t.heldBytes+o.bytes, t.heldMessages+1
 		}
 		folder, deleted := childOf(top, o.folder), missing && o.copied
-		needed[folder] = needed[folder] || !t.present[o.key] && !deleted
+		belongsHere := !t.present[o.key] && !deleted
+		needed[folder] = needed[folder] || belongsHere
 	}
 	for _, folder := range slices.Sorted(maps.Keys(needed)) {
-		if !needed[folder] && !search.dirs[folder] && isDotted(folder) && !within(folder, t.root) {
+		isNewSubfolder := !search.dirs[folder] && isDotted(folder) && !within(folder, t.root)
+		if isNewSubfolder && !needed[folder] {
 			t.vacated[folder] = true
 			t.note(Notice{Kind: Skipped, Path: folder, Reason: "the folder is not created, because the user has its messages in other folders or has deleted them"})
 		}
@@ -212,8 +227,8 @@ func (t *twins) isVacated(rel string) bool {
 func (t *twins) omitVacated(visit func(*entry) error) func(*entry) error {
 	return func(e *entry) error {
 		e.subscriptions = slices.DeleteFunc(e.subscriptions, func(name string) bool { return t.vacated[filepath.Join(t.dst, e.rel, "."+name)] })
-		isMail := e.kind == mboxKind || (e.kind == fileKind || e.kind == linkKind) && folderOfMessage(e.rel) != ""
-		if !isMail && t.isVacated(e.rel) {
+		isMessage := (e.kind == fileKind || e.kind == linkKind) && folderOfMessage(e.rel) != ""
+		if isMail := isMessage || e.kind == mboxKind; !isMail && t.isVacated(e.rel) {
 			return nil
 		}
 		return visit(e)
