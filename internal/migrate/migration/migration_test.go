@@ -287,3 +287,18 @@ func TestAccountsAreCopiedAhead(t *testing.T) {
 		t.Errorf("copies remain: %s", left)
 	}
 }
+
+func TestUnexaminedAccountIsAnError(t *testing.T) {
+	top := t.TempDir()
+	for len(top) < unix.PathMax-unix.NAME_MAX {
+		top += "/" + strings.Repeat("d", 100)
+	}
+	if err := os.MkdirAll(top, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	shell(t, top, "mkdir "+strings.Repeat("u", unix.NAME_MAX)) // it is listed, but its path is too long for lstat
+	m := migration{tree: tree{source: t.TempDir(), target: top, dst: top, store: mailimport.Store{Point: top, Depth: 1}}}
+	if err := m.findDeleted(); !errors.Is(err, unix.ENAMETOOLONG) {
+		t.Errorf("the search for deleted users ends with %v", err)
+	}
+}

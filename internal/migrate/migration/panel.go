@@ -176,8 +176,15 @@ func (m *migration) listUnlinked() (deleted, native []string, _ error) {
 	lookups.SetLimit(parallelLookups)
 	err := m.walkStore(".", func(rel string) {
 		lookups.Go(func() error {
+			if m.hasMoved(rel) {
+				return nil
+			}
+			info, err := os.Lstat(m.to(rel))
 			switch {
-			case m.hasMoved(rel), !isLink(m.to(rel)) && !isDir(m.to(rel)):
+			case errors.Is(err, fs.ErrNotExist): // it was removed meanwhile
+			case err != nil:
+				return fmt.Errorf("check whether the user of %s was deleted: %w", rel, err)
+			case info.Mode()&(fs.ModeDir|fs.ModeSymlink) == 0:
 			case originOf(m.to(rel)) == m.from(rel):
 				add(&deleted, rel)
 			case !exists(m.from(rel)) && exists(m.from(filepath.Dir(rel))):
