@@ -194,6 +194,9 @@ type Attr struct {
 // IsDir says whether the inode is a directory.
 func (a *Attr) IsDir() bool { return a.Mode&ModeType == ModeDir }
 
+// IsRegular reports whether the inode is a regular file.
+func (a *Attr) IsRegular() bool { return a.Mode&ModeType == ModeRegular }
+
 // DirEntry is one name of a directory. Cookie orders the entries by when they
 // came into the directory; it survives a rename within the directory, so a
 // listing under way sees a message exactly once while its flags change. Attr is

@@ -92,7 +92,7 @@ func (t Target) Read(ctx context.Context, file string, limit int64) (string, err
 
 // text takes anything but a regular file for damaged.
 func (t Target) text(ctx context.Context, a objstore.Attr, limit int64) (string, error) {
-	if a.Mode&objstore.ModeType != objstore.ModeRegular {
+	if !a.IsRegular() {
 		return "", fmt.Errorf("%w: not a regular file", mailmerge.ErrDamaged)
 	}
 	return mailmerge.File{From: Source{FS: t.FS}, Attr: a}.Text(ctx, uint64(limit))

@@ -99,12 +99,12 @@ func failAll(messages []*Message, err error) {
 
 func (f *Folder) addTo(ctx context.Context, dir Dir, messages []*Message) error {
 	ReadBatch(messages, func(m *Message) { // first, because each read from the same account would end a batch of writes
-		if m.Err = context.Cause(ctx); m.Err == nil && isRegular(m.Attr) && m.Attr.Size <= objstore.ResidentMax {
+		if m.Err = context.Cause(ctx); m.Err == nil && m.Attr.IsRegular() && m.Attr.Size <= objstore.ResidentMax {
 			m.Err = m.load(ctx)
 		}
 	})
 	stage := func(m *Message) {
-		if m.Err = cmp.Or(m.Err, context.Cause(ctx)); m.Err == nil && isRegular(m.Attr) {
+		if m.Err = cmp.Or(m.Err, context.Cause(ctx)); m.Err == nil && m.Attr.IsRegular() {
 			m.staged, m.Err = m.Stage(ctx, dir)
 			m.text = nil
 		}

@@ -114,7 +114,7 @@ func (f *Folder) RequestRecount(ctx context.Context) error {
 		file := path.Join(dir, maildir.QuotaFile)
 		if a, err := f.to.Stat(ctx, file); err != nil {
 			return err
-		} else if a != nil && a.Mode&objstore.ModeType == objstore.ModeRegular {
+		} else if a != nil && a.IsRegular() {
 			return f.to.Append(ctx, file, recountSize+1, recountPadding)
 		}
 	}

@@ -58,9 +58,9 @@ func (c *Comparer) unchanged(offered, live objstore.Attr) bool {
 // Verify compares a live message with an offered one of the same name or inode.
 func (c *Comparer) Verify(ctx context.Context, offered File, live *Live) (State, error) {
 	unchanged := c.unchanged(offered.Attr, live.Attr)
-	if isRegular(offered.Attr) != isRegular(live.Attr) {
+	if offered.Attr.IsRegular() != live.Attr.IsRegular() {
 		return Rewritten, nil
-	} else if unchanged && !c.Suspect || !isRegular(live.Attr) {
+	} else if unchanged && !c.Suspect || !live.Attr.IsRegular() {
 		return Intact, nil
 	}
 	now, err := c.Live.Of(ctx, live.Attr)

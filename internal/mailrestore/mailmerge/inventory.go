@@ -177,7 +177,7 @@ func (inv *Inventory) candidates(o Offer) (own, moved, renamed []*Live) {
 		stamp, offeredInode := inv.inodes[l.Attr.Ino]
 		switch otherMessage := inv.offered[nameKey(path.Base(l.Path))] || offeredInode && stamp == stampOf(l.Attr); {
 		case !spare(l) || slices.Contains(named, l) || l.Attr.Ino == o.Attr.Ino:
-		case !otherMessage && isRegular(l.Attr) && isRegular(o.Attr):
+		case !otherMessage && l.Attr.IsRegular() && o.Attr.IsRegular():
 			renamed = append(renamed, l)
 		}
 	}

@@ -20,7 +20,7 @@ const (
 // the time of the last write with that of the creation, and the size with the one in the name.
 func (c *Comparer) SeemsOverwritten(ctx context.Context, l *Live) (bool, error) {
 	a, second := l.Attr, int64(time.Second)
-	if !isRegular(a) || a.Mtime <= a.Atime || a.Mtime > a.Ctime || a.Mtime%second == 0 { // a program has set the time
+	if !a.IsRegular() || a.Mtime <= a.Atime || a.Mtime > a.Ctime || a.Mtime%second == 0 { // a program has set the time
 		return false, nil
 	}
 	size, _, _ := strings.Cut(maildir.SizeFields(path.Base(l.Path)), ",")

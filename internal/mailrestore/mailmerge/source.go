@@ -67,8 +67,6 @@ func (f *File) load(ctx context.Context) error {
 	return err
 }
 
-func isRegular(a objstore.Attr) bool { return a.Mode&objstore.ModeType == objstore.ModeRegular }
-
 func isSymlink(a objstore.Attr) bool { return a.Mode&objstore.ModeType == objstore.ModeSymlink }
 
 func (f File) eachPart(ctx context.Context, off, end uint64, fn func(data []byte, off uint64) error) error {

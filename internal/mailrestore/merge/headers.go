@@ -12,7 +12,6 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 
 	"pillarbox/internal/mailrestore/mailmerge"
-	"pillarbox/objstore"
 )
 
 const (
@@ -34,7 +33,7 @@ func ReadHeaders(ctx context.Context, items []Item) {
 }
 
 func (it *Item) readHeader(ctx context.Context) {
-	if f := it.file; !f.IsMessage() || f.Attr.Mode&objstore.ModeType != objstore.ModeRegular {
+	if f := it.file; !f.IsMessage() || !f.Attr.IsRegular() {
 		return
 	}
 	var start bytes.Buffer

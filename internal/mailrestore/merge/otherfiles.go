@@ -81,7 +81,7 @@ func (m *Mount) isMail(ctx context.Context, f *File) (bool, error) {
 		return true, nil
 	}
 	// A .forward file may begin like an mbox file.
-	if f.Attr.Mode&objstore.ModeType != objstore.ModeRegular || f.Name[0] == '.' {
+	if !f.Attr.IsRegular() || f.Name[0] == '.' {
 		return false, nil
 	}
 	var head bytes.Buffer

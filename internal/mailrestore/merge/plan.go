@@ -11,7 +11,6 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailserver/doveadm"
-	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
@@ -31,7 +30,7 @@ func (j *job) target() string { return filepath.Join(j.dir, j.name) }
 
 // HoldsMail reports whether Dovecot can be asked for a file.
 func (f *File) HoldsMail() bool {
-	return f.Attr.Mode&objstore.ModeType == objstore.ModeRegular && isMailPath(f.Path())
+	return f.Attr.IsRegular() && isMailPath(f.Path())
 }
 
 func isMailPath(path string) bool { return maildir.IsMessagePath(path) || maildir.IsDboxFile(path) }

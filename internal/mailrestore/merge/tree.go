@@ -134,7 +134,7 @@ type Tree struct {
 
 // AddSubscriptions records a file if it is a list of subscriptions.
 func (t *Tree) AddSubscriptions(f *File) {
-	if f.Name == maildir.SubscriptionsFile && f.Attr.Mode&objstore.ModeType == objstore.ModeRegular {
+	if f.Name == maildir.SubscriptionsFile && f.Attr.IsRegular() {
 		t.Subscriptions = append(t.Subscriptions, f)
 	}
 }

@@ -21,7 +21,6 @@ import (
 	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/internal/ops/audit"
-	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
 
@@ -124,7 +123,7 @@ func (x *export) addTrash(ctx context.Context, t *tree) error {
 		files = append(files, d.Control...) // a message may have been given such a name
 	}
 	for _, f := range files {
-		if f.Attr.Mode&objstore.ModeType != objstore.ModeRegular || !mountpoint.Within(f.Path(), x.m.Path) {
+		if !f.Attr.IsRegular() || !mountpoint.Within(f.Path(), x.m.Path) {
 			continue
 		}
 		entry := fmt.Sprintf("%s-%d", time.Unix(0, f.Deleted).UTC().Format("20060102T150405.000000000Z"), uint64(f.Ino))

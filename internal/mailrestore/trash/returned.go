@@ -180,7 +180,7 @@ func (p *origin) liveCopies(ctx context.Context, files []*merge.File, renamed *l
 		case !counts:
 		case !sdbox && names[name]:
 			id = messageID{name, m.Attr.Size}
-		case m.Attr.Mode&objstore.ModeType != objstore.ModeRegular:
+		case !m.Attr.IsRegular():
 		case !sdbox:
 			var original *merge.File
 			if original, err = renamed.originalOf(ctx, m); original != nil {

@@ -153,12 +153,10 @@ type item struct {
 	err    error // of staging it
 }
 
-func (it *item) isRegular() bool { return it.attr.Mode&objstore.ModeType == objstore.ModeRegular }
-
 // isTransient reports whether a file belongs to a process of the source: a lock, a partial file, or the mark of a restore.
 func (it *item) isTransient() bool {
 	name := filepath.Base(it.path)
-	isLock := it.isRegular() && (maildir.IsLockName(name) || maildir.IsMarkedLock(name, it.attr.Rdev)) && maildir.FitsLock(name, it.attr.Size)
+	isLock := it.attr.IsRegular() && (maildir.IsLockName(name) || maildir.IsMarkedLock(name, it.attr.Rdev)) && maildir.FitsLock(name, it.attr.Size)
 	return isLock || strings.HasPrefix(name, lostgroup.RestoreMarkPrefix) || strings.HasPrefix(name, mutable.ImportPrefix) || name == lockfile.AccountName
 }
 
@@ -179,7 +177,7 @@ func (e *exporter) copyAll(ctx context.Context, dir mailmerge.Dir, items []*item
 		case reused && !linked:
 			e.count(it)
 		case reused:
-		case it.isRegular() && !linked && !queued[it.attr.Ino]:
+		case it.attr.IsRegular() && !linked && !queued[it.attr.Ino]:
 			files, queued[it.attr.Ino] = append(files, it), true
 		default:
 			others = append(others, it)
@@ -202,7 +200,7 @@ func (e *exporter) count(it *item) {
 	if e.Files++; it.attr.Nlink > 1 {
 		e.linked[it.attr.Ino] = it.path
 	}
-	if it.isRegular() {
+	if it.attr.IsRegular() {
 		e.Bytes += int64(it.attr.Size)
 	}
 	if e.progress != nil {

@@ -68,7 +68,7 @@ func (e earlier) reuse(path string, a objstore.Attr) (bool, error) {
 	switch {
 	case err != nil:
 		return false, err
-	case a.Mode&objstore.ModeType != objstore.ModeRegular || !st.Mode().IsRegular() || uint64(st.Size()) != a.Size || st.ModTime().UnixNano() != a.Mtime:
+	case !a.IsRegular() || !st.Mode().IsRegular() || uint64(st.Size()) != a.Size || st.ModTime().UnixNano() != a.Mtime:
 		return false, os.Remove(old)
 	case old != path:
 		return true, errors.Join(os.Rename(old, path), durable.SyncDir(filepath.Dir(old)))

@@ -101,7 +101,7 @@ func (a *account) rescueHeld(ctx context.Context) error {
 	}
 	released := a.holds.Released(wallclock.Ago)
 	for _, e := range trash {
-		if e.Name != "" && e.Attr.Mode&objstore.ModeType == objstore.ModeRegular && e.Deleted > released {
+		if e.Name != "" && e.Attr.IsRegular() && e.Deleted > released {
 			n := a.top.child(e.Name, e.Attr)
 			a.settle(n, a.keepHeld(ctx, n))
 		}

@@ -64,7 +64,7 @@ func (s Store) uses(ctx context.Context, id objstore.ChunkID, anyPack bool) (boo
 		return anyPack && top != nil && s.Client.Map().PoolOf(id) != nil, err
 	}
 	file, err := s.inode(ctx, id.Ino)
-	if file == nil || file.Mode&objstore.ModeType != objstore.ModeRegular {
+	if file == nil || !file.IsRegular() {
 		return false, err
 	}
 	extents, err := s.Client.Extents(ctx, id.Ino, uint64(id.Index)*objstore.ChunkSize, objstore.ChunkSize)

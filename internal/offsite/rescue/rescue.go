@@ -101,7 +101,7 @@ func (n *node) path() string {
 }
 
 func (n *node) isMessage() bool {
-	return n.attr.Mode&objstore.ModeType == objstore.ModeRegular && maildir.IsMaildirMessage(n.parent.name, n.name)
+	return n.attr.IsRegular() && maildir.IsMaildirMessage(n.parent.name, n.name)
 }
 
 // rescuer copies from one source.

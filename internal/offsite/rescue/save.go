@@ -211,11 +211,11 @@ func recordsMail(n *node) bool {
 // hasAtSamePath reports whether the target has a file's contents under any inode number, as
 // it does after a restore of the account. After an error, the file is saved.
 func (a *account) hasAtSamePath(ctx context.Context, n *node, mayGrow bool) bool {
-	if a.removed || n.attr.Mode&objstore.ModeType != objstore.ModeRegular {
+	if a.removed || !n.attr.IsRegular() {
 		return false
 	}
 	there, err := a.to.target().Stat(ctx, a.moved(n, a.target).path())
-	if err != nil || there == nil || there.Mode&objstore.ModeType != objstore.ModeRegular {
+	if err != nil || there == nil || !there.IsRegular() {
 		return false
 	}
 	if mayGrow {
