@@ -21,12 +21,7 @@ func Creation(parent objstore.Ino, name string, like objstore.Attr) objstore.Cre
 	return objstore.Create{Parent: parent, Name: name, Mode: like.Mode, Uid: like.Uid, Gid: like.Gid}
 }
 
-func (d dir) Mkdir(ctx context.Context, name string, like objstore.Attr) error {
-	_, err := d.MkdirWith(ctx, name, like, func(mailmerge.Inode) error { return nil })
-	return err
-}
-
-func (d dir) MkdirWith(ctx context.Context, name string, like objstore.Attr, prepare func(mailmerge.Inode) error) (made bool, _ error) {
+func (d dir) Mkdir(ctx context.Context, name string, like objstore.Attr, prepare func(mailmerge.Inode) error) (made bool, _ error) {
 	if _, err := d.FS.Lookup(ctx, d.ino, name); !objstore.Gone(err) {
 		return false, err
 	}

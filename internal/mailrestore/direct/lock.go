@@ -33,7 +33,7 @@ type AccountLock struct {
 }
 
 // LockAccount is lockfile.TakeAccount without a mount.
-func (t Target) LockAccount(ctx context.Context, account string, top objstore.Ino, waiting func()) (*AccountLock, error) {
+func (t Target) LockAccount(ctx context.Context, account string, top objstore.Ino, waiting func(account string)) (*AccountLock, error) {
 	dir := lockDir{t.FS, account, objstore.Attr{Ino: top}}
 	f, err := lockfile.TakeAccount(ctx, dir, waiting)
 	if err != nil {

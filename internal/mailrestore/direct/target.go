@@ -98,15 +98,6 @@ func (t Target) text(ctx context.Context, a objstore.Attr, limit int64) (string,
 	return mailmerge.File{From: Source{FS: t.FS}, Attr: a}.Text(ctx, uint64(limit))
 }
 
-// Readlink implements mailmerge.Target.
-func (t Target) Readlink(ctx context.Context, file string) (string, error) {
-	a, err := t.lookup(ctx, file)
-	if err != nil {
-		return "", err
-	}
-	return t.FS.Readlink(ctx, a.Ino)
-}
-
 // Append skips a damaged file, which the mail server has to create again in any case.
 func (t Target) Append(ctx context.Context, file string, limit int64, more func(string) string) error {
 	a, err := t.Stat(ctx, file)
@@ -144,3 +135,6 @@ func (t Target) Reach(ctx context.Context, dir string) (reach.Path, error) {
 
 // IsUnfinished implements merge.Store. Mkdir takes only one step.
 func (Target) IsUnfinished(string, objstore.Attr) bool { return false }
+
+// StatFS implements merge.Store.
+func (t Target) StatFS(ctx context.Context) (objstore.StatFS, error) { return t.FS.StatFS(ctx) }

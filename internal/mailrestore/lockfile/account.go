@@ -30,9 +30,8 @@ func IsAlone(entries []os.DirEntry) bool {
 	return len(entries) == 0 || len(entries) == 1 && entries[0].Name() == AccountName
 }
 
-// TakeAccount waits for the lock in an account's directory. Waiting is called once if the lock is taken.
-func TakeAccount(ctx context.Context, dir Dir, waiting func()) (File, error) {
-	waiting = sync.OnceFunc(waiting)
+// TakeAccount waits for the lock in an account's directory. If the lock is taken, it calls waiting once, unless that is nil.
+func TakeAccount(ctx context.Context, dir Dir, waiting func(account string)) (File, error) {
 	for {
 		f, err := dir.Open(ctx, AccountName, os.O_CREATE, 0o600)
 		if err == nil {
@@ -43,7 +42,10 @@ func TakeAccount(ctx context.Context, dir Dir, waiting func()) (File, error) {
 		} else if f != nil {
 			return f, nil
 		}
-		waiting()
+		if waiting != nil {
+			waiting(dir.Name())
+			waiting = nil
+		}
 		if err := wait.Sleep(ctx, accountPoll); err != nil {
 			return nil, err
 		}
@@ -53,7 +55,7 @@ func TakeAccount(ctx context.Context, dir Dir, waiting func()) (File, error) {
 // WithAccount calls fn while it holds the lock of an account on a mount. If this process is killed,
 // a child that has inherited the file keeps the lock.
 // If the mount loses the lock, it refuses fn's further links, and fn's context ends.
-func WithAccount(ctx context.Context, dir *os.File, waiting func(), fn func(ctx context.Context, lock *os.File) error) error {
+func WithAccount(ctx context.Context, dir *os.File, waiting func(account string), fn func(ctx context.Context, lock *os.File) error) error {
 	f, err := TakeAccount(ctx, In(dir), waiting)
 	if err != nil {
 		return err

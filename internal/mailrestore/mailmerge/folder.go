@@ -3,9 +3,8 @@
 //
 //   - SameOwner decides whether an earlier account and a live one belong to one person.
 //   - An Inventory finds the messages that the account has, and a Comparer verifies that they are intact.
-//   - CheckRights and CheckEncryption decide whether a folder may receive mail.
+//   - CheckRoom and CheckEncryption decide whether an account may receive mail.
 //   - A Folder creates itself, translates keywords, and adds messages in batches with new UIDs.
-//   - A Sequence checks, applies and confirms the Plan for an account.
 package mailmerge
 
 import (
@@ -104,7 +103,7 @@ func (f *Folder) assignUIDs(ctx context.Context, list objstore.Attr, names []str
 		return nil
 	}
 	like := objstore.Attr{Mode: list.Mode, Uid: list.Uid, Gid: list.Gid, Mtime: time.Now().UnixNano()}
-	return replace(ctx, f.to, f.file(maildir.UIDListFile), maildir.UIDListFile+".tmp", old+lines, like)
+	return TextFile(maildir.UIDListFile+".tmp", old+lines, like).Replace(ctx, f.to, f.file(maildir.UIDListFile))
 }
 
 // RequestRecount makes a mail server recount the Maildir that holds the folder. Servers differ in

@@ -107,6 +107,7 @@ type Finding struct {
 
 	InTrash bool  // the IMAP folder Trash has a copy that does not count
 	Doubt   error // why it is unknown whether the target has the message under another name
+	Err     error // why the search has failed; see Inventory.FindAll
 }
 
 // Bad returns the copy that the message replaces, or nil. Beside a Copy, that is what an interrupted replacement has left.

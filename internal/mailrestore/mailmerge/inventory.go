@@ -184,8 +184,8 @@ func (inv *Inventory) candidates(o Offer) (own, moved, renamed []*Live) {
 	return own, moved, renamed
 }
 
-// Prepare reads the files that Find will need for some messages, several at a time.
-func (inv *Inventory) Prepare(ctx context.Context, offers []Offer) error {
+// prepare reads the files that Find will need for some messages, several at a time.
+func (inv *Inventory) prepare(ctx context.Context, offers []Offer) error {
 	var earlier, live []objstore.Attr
 	for _, o := range offers {
 		own, moved, renamed := inv.candidates(o)
@@ -203,6 +203,21 @@ func (inv *Inventory) Prepare(ctx context.Context, offers []Offer) error {
 		}
 	}
 	return cmp.Or(inv.Earlier.Load(ctx, earlier), inv.Live.Load(ctx, live))
+}
+
+// FindAll is Find for many messages. It fails only in an outage; any other error is in the message's Finding.
+func (inv *Inventory) FindAll(ctx context.Context, offers []Offer) (all []Finding, _ error) {
+	if err := inv.prepare(ctx, offers); err != nil {
+		return nil, err
+	}
+	for _, o := range offers {
+		f, err := inv.Find(ctx, o)
+		if f.Err = err; ctx.Err() != nil || errors.Is(err, objstore.Unavailable) {
+			return nil, cmp.Or(context.Cause(ctx), err)
+		}
+		all = append(all, f)
+	}
+	return all, nil
 }
 
 // Find looks for an offered message.

@@ -111,7 +111,7 @@ func (f *Folder) writeKeywords(ctx context.Context, k maildir.Keywords) error {
 	if old != nil { // Dovecot reads the file again only if its time has changed by a second
 		like.Mtime = max(like.Mtime, old.Mtime+int64(time.Second))
 	}
-	return replace(ctx, f.to, f.file(maildir.KeywordsFile), temporary, k.String(), like)
+	return TextFile(temporary, k.String(), like).Replace(ctx, f.to, f.file(maildir.KeywordsFile))
 }
 
 // FileAttrIn returns the attributes for a mail server's new file in a directory.

@@ -21,20 +21,15 @@ func (f *Folder) Create(ctx context.Context, inbox bool) error {
 		return err
 	}
 	dir, err := MakeDirs(ctx, f.to, f.path)
-	if err != nil {
-		return err
+	if err == nil && cur == nil && !inbox && strings.HasPrefix(path.Base(f.path), ".") { // Maildir++
+		err = ignoring(fs.ErrExist, TextFile(maildir.FolderMarkerFile, "", FileAttrIn(dir)).CopyTo(ctx, f.to, f.path))
 	}
-	return f.to.Change(ctx, f.path, func(d Dir) (err error) {
-		if cur == nil && !inbox && strings.HasPrefix(path.Base(f.path), ".") { // Maildir++
-			err = ignoring(fs.ErrExist, WriteFile(ctx, d, maildir.FolderMarkerFile, "", FileAttrIn(dir)))
+	for _, part := range maildir.Parts {
+		if err == nil {
+			err = Mkdir(ctx, f.to, f.file(part), dir)
 		}
-		for _, part := range maildir.Parts {
-			if err == nil {
-				err = d.Mkdir(ctx, part, dir)
-			}
-		}
-		return err
-	})
+	}
+	return err
 }
 
 // MakeDirs creates a directory and the missing ones above it, each with the owner and mode of its parent.
@@ -49,7 +44,7 @@ func MakeDirs(ctx context.Context, to Target, dir string) (objstore.Attr, error)
 	}
 	parent, err := MakeDirs(ctx, to, path.Dir(dir))
 	if err == nil {
-		err = to.Change(ctx, path.Dir(dir), func(d Dir) error { return d.Mkdir(ctx, path.Base(dir), parent) })
+		err = Mkdir(ctx, to, dir, parent)
 	}
 	if err == nil {
 		a, err = to.Stat(ctx, dir)

@@ -54,7 +54,13 @@ type File struct {
 	Name string
 	Attr objstore.Attr // a copy gets this owner and mode
 
-	text *bytes.Buffer // see load
+	text *bytes.Buffer // if set, EachRun needs no Source
+}
+
+// TextFile returns a regular file with a text, and with the owner, permissions and times of like.
+func TextFile(name, text string, like objstore.Attr) File {
+	like.Mode, like.Size, like.HasXattr = objstore.ModeRegular|like.Mode&^objstore.ModeType, uint64(len(text)), false
+	return File{Name: name, Attr: like, text: bytes.NewBufferString(text)}
 }
 
 // load reads a small file for the next Stage.
@@ -155,4 +161,9 @@ func (f File) CopyInto(ctx context.Context, dir Dir) error {
 	}
 	defer out.Close()
 	return out.Link(ctx)
+}
+
+// CopyTo is CopyInto for the path of a directory.
+func (f File) CopyTo(ctx context.Context, to Target, dir string) error {
+	return to.Change(ctx, dir, func(d Dir) error { return f.CopyInto(ctx, d) })
 }

@@ -23,7 +23,6 @@ type Target interface {
 	List(ctx context.Context, dir string) ([]objstore.DirEntry, error)
 	// Read returns up to limit bytes of a regular file, or "" if it is missing.
 	Read(ctx context.Context, path string, limit int64) (string, error)
-	Readlink(ctx context.Context, path string) (string, error)
 	// Append durably extends a file, if it exists, by text that depends on its first limit bytes.
 	Append(ctx context.Context, path string, limit int64, more func(old string) string) error
 	// Change calls fn with an open directory.
@@ -34,10 +33,8 @@ type Target interface {
 
 // Dir is an open directory of a Target. It is safe for concurrent use.
 type Dir interface {
-	// Mkdir creates a directory with the owner and mode of another, unless the name exists.
-	Mkdir(ctx context.Context, name string, like objstore.Attr) error
-	// MkdirWith is Mkdir, and calls prepare for the new directory.
-	MkdirWith(ctx context.Context, name string, like objstore.Attr, prepare func(Inode) error) (made bool, _ error)
+	// Mkdir creates a directory with the owner and mode of another, unless the name exists. It calls prepare for the new directory.
+	Mkdir(ctx context.Context, name string, like objstore.Attr, prepare func(Inode) error) (made bool, _ error)
 	Symlink(ctx context.Context, name, target string, like objstore.Attr) error
 	// Stage creates a file that gets its name later.
 	Stage(ctx context.Context, name string, like objstore.Attr) (NewFile, error)
@@ -68,21 +65,12 @@ type NewFile interface {
 	Close()
 }
 
-// WriteFile creates a file with a text.
-func WriteFile(ctx context.Context, dir Dir, name, text string, like objstore.Attr) error {
-	like.Size = uint64(len(text))
-	out, err := dir.Stage(ctx, name, like)
-	if err != nil {
+// Mkdir creates a directory with the owner and mode of another, unless the path exists.
+func Mkdir(ctx context.Context, to Target, dir string, like objstore.Attr) error {
+	return to.Change(ctx, path.Dir(dir), func(parent Dir) error {
+		_, err := parent.Mkdir(ctx, path.Base(dir), like, func(Inode) error { return nil })
 		return err
-	}
-	defer out.Close()
-	if err := out.Write(ctx, []byte(text), 0); err != nil {
-		return err
-	}
-	if err := out.Finish(ctx); err != nil {
-		return err
-	}
-	return out.Link(ctx)
+	})
 }
 
 // Remove removes a file if it exists.
@@ -99,16 +87,16 @@ func SyncDir(ctx context.Context, to Target, path string) error {
 	return to.Change(ctx, path, func(dir Dir) error { return dir.Sync(ctx) })
 }
 
-// replace writes a file under a temporary name in its directory, and renames it.
-func replace(ctx context.Context, to Target, file, temporary, text string, like objstore.Attr) error {
+// Replace copies the file under its own name, which is a temporary one, and renames it to a path of that directory.
+func (f File) Replace(ctx context.Context, to Target, file string) error {
 	return to.Change(ctx, path.Dir(file), func(dir Dir) error {
-		if err := ignoring(fs.ErrNotExist, dir.Remove(ctx, temporary)); err != nil { // only a crash leaves one
+		if err := ignoring(fs.ErrNotExist, dir.Remove(ctx, f.Name)); err != nil { // only a crash leaves one
 			return err
 		}
-		if err := WriteFile(ctx, dir, temporary, text, like); err != nil {
+		if err := f.CopyInto(ctx, dir); err != nil {
 			return err
 		}
-		if err := dir.Rename(ctx, temporary, path.Base(file)); err != nil {
+		if err := dir.Rename(ctx, f.Name, path.Base(file)); err != nil {
 			return err
 		}
 		return dir.Sync(ctx)

@@ -25,7 +25,10 @@ func (p *Plan) apply(ctx context.Context) error {
 	for _, d := range dirs {
 		d.missing = true
 	}
-	if p.reportRights(); !p.DryRun {
+	for _, d := range p.rights {
+		p.NoteRights(d)
+	}
+	if !p.DryRun {
 		if err := p.Subscribe(ctx, dirs); err != nil {
 			p.Fail(p.Account, err) // the mail does not depend on it
 		}
@@ -55,7 +58,7 @@ func (p *Plan) apply(ctx context.Context) error {
 	}
 	for _, d := range dirs {
 		if len(d.Rights) > 0 {
-			err = errors.Join(err, mailmerge.ResetRightsList(ctx, p.Store, d.Path))
+			err = errors.Join(err, p.ResetRightsList(ctx, d.Path))
 		}
 	}
 	return err
@@ -139,7 +142,7 @@ func (p *Plan) copyBatch(ctx context.Context, batch []*job) (unsynced map[string
 		}
 	}
 	mailmerge.InParallel(others, func(j *job) {
-		if j.err = p.CopyFile(ctx, j.File, j.dir, j.name); errors.Is(j.err, unix.EEXIST) && j.conflicts() {
+		if j.err = p.copyFile(ctx, j.File); errors.Is(j.err, unix.EEXIST) && j.conflicts() {
 			j.err = errDboxConflict // a delivery has taken the name since the plan
 		}
 	})
@@ -180,7 +183,6 @@ func (p *Plan) runBatch(ctx context.Context, batch []*job) error {
 			}
 			it.LostKeywords = j.lostKeywords
 			p.Result.Restored = append(p.Result.Restored, it)
-			p.origin.Returned(j.File)
 		case unix.EEXIST: // a wrapped EEXIST is about another name
 			p.Result.Existing = append(p.Result.Existing, it)
 		default:
@@ -213,5 +215,8 @@ func (p *Plan) commit(ctx context.Context, batch []*job) error {
 			files = append(files, j.File)
 		}
 	}
-	return p.origin.Commit(ctx, files)
+	isClosed := func(d *Dir) bool { return p.closed[d.Path] == d } // its entry stays in the trash until reopen
+	open := slices.DeleteFunc(slices.Clone(p.back), isClosed)
+	p.back = slices.DeleteFunc(p.back, func(d *Dir) bool { return !isClosed(d) })
+	return p.origin.Commit(ctx, files, open)
 }

@@ -36,7 +36,7 @@ func (p *Plan) check(ctx context.Context) error {
 	if err := p.checkLayout(ctx); err != nil {
 		return err
 	}
-	if err := p.checkRights(ctx); err != nil {
+	if err := p.checkFolders(ctx); err != nil {
 		return err
 	}
 	if p.DryRun || !p.Tree.Salvage {

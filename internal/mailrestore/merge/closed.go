@@ -59,7 +59,6 @@ func (p *Plan) planClosed() {
 		}
 		if top != nil && p.closed[top.Path] == nil {
 			p.closed[top.Path] = top
-			top.Users++ // its entry stays in the trash until reopen
 		}
 	}
 	for _, j := range p.mail() {
@@ -87,8 +86,8 @@ func isDboxSubfolder(path string) bool {
 }
 
 // inClosed reports whether only a restore can have created a path.
-func (r *Restore) inClosed(path string) bool {
-	for top := range r.closed {
+func (p *Plan) inClosed(path string) bool {
+	for top := range p.closed {
 		if mountpoint.Within(path, top) {
 			return true
 		}
@@ -156,15 +155,15 @@ func (p *Plan) unmarkClosed(ctx context.Context) error {
 }
 
 // makeClosed fails if Dovecot has created the directory since the plan.
-func (r *Restore) makeClosed(ctx context.Context, d *Dir) (made bool, _ error) {
-	err := r.Target.InDir(d.Parent.Path, func(dir *os.File) error { return unix.Mkdirat(int(dir.Fd()), filepath.Base(d.Path), ClosedMode) })
+func (p *Plan) makeClosed(ctx context.Context, d *Dir) (made bool, _ error) {
+	err := p.Target.InDir(d.Parent.Path, func(dir *os.File) error { return unix.Mkdirat(int(dir.Fd()), filepath.Base(d.Path), ClosedMode) })
 	switch {
 	case err != nil && !errors.Is(err, unix.EEXIST):
 		return false, &os.PathError{Op: "mkdir", Path: d.Path, Err: err}
 	case err != nil && !IsClosed(d.Path):
 		return false, errDboxConflict
 	}
-	return err == nil, r.continueAccount(ctx, d)
+	return err == nil, p.continueAccount(ctx, d)
 }
 
 // reopen must precede the removal of the last entries, without which no restore would find the directories.
@@ -190,8 +189,6 @@ func (p *Plan) reopen(ctx context.Context) error {
 			}
 		}
 		delete(p.closed, path)
-		d.Users--
-		p.origin.Release(d)
 	}
 	return p.unmarkClosed(ctx)
 }

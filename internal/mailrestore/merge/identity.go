@@ -62,11 +62,11 @@ func (m *Mount) Continue(ctx context.Context, account string, earlier mailmerge.
 }
 
 // continueAccount follows the creation of a removed directory, which may be an account.
-func (r *Restore) continueAccount(ctx context.Context, d *Dir) error {
-	if d != r.account || !d.Attr.Ino.IsVolumeRoot() {
+func (p *Plan) continueAccount(ctx context.Context, d *Dir) error {
+	if d != p.Tree.Top || !d.Attr.Ino.IsVolumeRoot() {
 		return nil
 	}
-	return r.Continue(ctx, d.Path, r.owner)
+	return p.Continue(ctx, d.Path, p.owner)
 }
 
 // SuccessorOf returns the path of an account that a restore has created for an earlier one, and that was

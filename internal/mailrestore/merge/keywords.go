@@ -35,9 +35,9 @@ func keywordSourceOf(message *File) keywordSource {
 	return s
 }
 
-func (r *Restore) keywordsOf(ctx context.Context, s keywordSource) (k maildir.Keywords, err error) {
-	if s.deleted == nil && !s.folder.Removed() && !r.offered.Salvage {
-		k, err = mailmerge.ReadKeywords(ctx, r.Store, s.folder.Path)
+func (p *Plan) keywordsOf(ctx context.Context, s keywordSource) (k maildir.Keywords, err error) {
+	if s.deleted == nil && !s.folder.Removed() && !p.Tree.Salvage {
+		k, err = mailmerge.ReadKeywords(ctx, p.Store, s.folder.Path)
 	}
 	if s.deleted == nil && err == nil && k == (maildir.Keywords{}) && len(s.folder.Keywords) > 0 {
 		s.deleted = s.folder.Keywords[0]
@@ -49,8 +49,8 @@ func (r *Restore) keywordsOf(ctx context.Context, s keywordSource) (k maildir.Ke
 }
 
 // renameKeywords translates a message's keyword letters, which are valid only in its old folder.
-func (r *Restore) renameKeywords(ctx context.Context, j *job) (err error) {
-	source, name, salvage := j.Folder(), mailmerge.ParseName(j.name), r.offered.Salvage
+func (p *Plan) renameKeywords(ctx context.Context, j *job) (err error) {
+	source, name, salvage := j.Folder(), mailmerge.ParseName(j.name), p.Tree.Salvage
 	sameLetters := !salvage && !source.Removed() && source.Path == j.to.Path && len(source.Keywords) == 0
 	if sameLetters || !name.HasKeywords() {
 		return nil
@@ -58,7 +58,7 @@ func (r *Restore) renameKeywords(ctx context.Context, j *job) (err error) {
 	from := keywordSourceOf(j.File)
 	names, known := j.to.sources[from]
 	if !known {
-		if names, err = r.keywordsOf(ctx, from); salvage && mailmerge.IsDamaged(err) {
+		if names, err = p.keywordsOf(ctx, from); salvage && mailmerge.IsDamaged(err) {
 			names = maildir.Keywords{}
 		} else if err != nil {
 			return fmt.Errorf("read the keywords of %s: %w", source.Path, err)
@@ -67,8 +67,8 @@ func (r *Restore) renameKeywords(ctx context.Context, j *job) (err error) {
 	}
 	if named := name.WithoutUnnamed(names); named != name && salvage { // the live folder may use those letters differently
 		name, j.lostKeywords = named, true
-	} else if named != name && (r.To.IsSet() || mountpoint.Within(r.Path, source.Path)) {
-		r.Note(noteKeywords)
+	} else if named != name && (p.To.IsSet() || mountpoint.Within(p.Path, source.Path)) {
+		p.Note(noteKeywords)
 	}
 	name.Flags, err = j.to.TranslateKeywords(ctx, name.Flags, names)
 	switch tooMany := errors.Is(err, mailmerge.ErrTooManyKeywords); {

@@ -13,7 +13,7 @@ import (
 )
 
 // WithAccountLock is lockfile.WithAccount for an account on the mount.
-func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting func(), fn func(ctx context.Context, lock *os.File) error) error {
+func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting func(account string), fn func(ctx context.Context, lock *os.File) error) error {
 	return m.Target.InDir(account, func(dir *os.File) error {
 		return lockfile.WithAccount(ctx, dir, waiting, func(ctx context.Context, lock *os.File) error {
 			if err := m.removeAbandonedLocks(ctx, account); err != nil {
@@ -22,16 +22,6 @@ func (m *Mount) WithAccountLock(ctx context.Context, account string, waiting fun
 			return fn(ctx, lock)
 		})
 	})
-}
-
-// WithLock calls fn while it holds the lock of an account.
-func (r *Restore) WithLock(ctx context.Context, account string, fn func(context.Context) error) error {
-	waiting := func() {
-		if r.Waiting != nil {
-			r.Waiting(account)
-		}
-	}
-	return r.WithAccountLock(ctx, account, waiting, func(ctx context.Context, _ *os.File) error { return fn(ctx) })
 }
 
 // applyToNewAccount creates a removed account, locks it, and applies the plan. It refuses an
@@ -45,7 +35,7 @@ func (p *Plan) applyToNewAccount(ctx context.Context) error {
 	if err := p.ensure(ctx, top); err != nil && !Exists(top.Path, ".") {
 		return p.apply(ctx) // it reports that error for each file
 	}
-	return p.WithLock(ctx, top.Path, func(ctx context.Context) error {
+	return p.WithAccountLock(ctx, top.Path, p.Waiting, func(ctx context.Context, _ *os.File) error {
 		mail, err := mailChangedSince(ctx, top.Path, 0)
 		switch {
 		case err != nil:

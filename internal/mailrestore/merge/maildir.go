@@ -127,23 +127,23 @@ const (
 )
 
 // planMessage chooses the folder and the name of a message. Its flags may differ from those of a message that exists.
-func (r *Restore) planMessage(ctx context.Context, j *job) error {
+func (p *Plan) planMessage(ctx context.Context, j *job) error {
 	source := j.Dir.Parent
-	to, err := r.FolderFor(ctx, source)
+	to, err := p.FolderFor(ctx, source)
 	if err != nil {
 		return err
-	} else if j.Bad != nil && r.ToOwner && !r.To.IsSet() {
-		to = r.folderAt(ctx, &folder{Path: j.Bad.Folder(), top: to.top, public: to.public})
+	} else if j.Bad != nil && p.ToOwner && !p.To.IsSet() {
+		to = p.folderAt(ctx, &folder{Path: j.Bad.Folder(), top: to.top, public: to.public})
 	}
 	j.to, j.dir = to, filepath.Join(to.Path, filepath.Base(j.dir))
 	identity := mailmerge.Identity(j.name)
 	if to.err != nil {
 		return to.err
-	} else if to.planned[identity] || r.DryRun && !r.claim(to.Path, identity) {
+	} else if to.planned[identity] || p.DryRun && !p.claim(to.Path, identity) {
 		return unix.EEXIST
 	}
 	to.planned[identity] = true
-	bad, err := r.findBadCopy(ctx, j)
+	bad, err := p.findBadCopy(ctx, j)
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (r *Restore) planMessage(ctx context.Context, j *job) error {
 			return err
 		}
 	}
-	if !r.KeepDeleted {
+	if !p.KeepDeleted {
 		name.Flags = strings.ReplaceAll(name.Flags, "T", "")
 	}
 	j.name = name.String()
@@ -167,7 +167,7 @@ func (r *Restore) planMessage(ctx context.Context, j *job) error {
 
 // findBadCopy verifies the messages that have a job's name in its folder, and fails with unix.EEXIST if one is intact.
 // The job replaces a bad one only in the message's own folder. Elsewhere that may be another message.
-func (r *Restore) findBadCopy(ctx context.Context, j *job) (*mailmerge.Live, error) {
+func (p *Plan) findBadCopy(ctx context.Context, j *job) (*mailmerge.Live, error) {
 	namesakes, err := j.to.Namesakes(ctx, j.name)
 	if err != nil {
 		return nil, err
@@ -176,39 +176,39 @@ func (r *Restore) findBadCopy(ctx context.Context, j *job) (*mailmerge.Live, err
 	if inBadFolder && !slices.ContainsFunc(namesakes, func(l *mailmerge.Live) bool { return l.Attr.Ino == j.Bad.Attr.Ino }) {
 		namesakes = append(namesakes, j.Bad) // it has another name
 	}
-	found, err := r.Comparer.Among(ctx, j.Offer(), namesakes)
+	found, err := p.Comparer.Among(ctx, j.Offer(), namesakes)
 	if err != nil {
 		return nil, err
 	}
-	if r.ToOwner && (j.to.Path == j.Folder().Path || inBadFolder) {
+	if p.ToOwner && (j.to.Path == j.Folder().Path || inBadFolder) {
 		j.replaces = found.Bad()
 	}
 	if slices.Contains(found.Changed, j.replaces) { // it may be the only copy of other mail
-		top, err := r.Source.Stat(ctx, objstore.VolumeRoot(j.replaces.Attr.Ino.Volume()))
+		top, err := p.Source.Stat(ctx, objstore.VolumeRoot(j.replaces.Attr.Ino.Volume()))
 		if err != nil {
 			return nil, err
 		}
 		if top.NoTrash {
 			j.replaces = nil
-			r.Note(noteChangedStays)
+			p.Note(noteChangedStays)
 		}
 	}
 	if found.Copy == nil {
 		return found.Bad(), nil
 	} else if found.State == mailmerge.Rewritten {
-		r.Note(noteRewritten)
+		p.Note(noteRewritten)
 	}
 	return nil, unix.EEXIST
 }
 
 // hasNamesake reports whether a message has a bad copy, or returns to a folder that has one of its name, which may be that.
-func (r *Restore) hasNamesake(ctx context.Context, f *File) bool {
-	if !f.IsMessage() || r.To.IsSet() {
+func (p *Plan) hasNamesake(ctx context.Context, f *File) bool {
+	if !f.IsMessage() || p.To.IsSet() {
 		return false
 	} else if f.Bad != nil {
 		return true
 	}
-	to, err := r.FolderFor(ctx, f.Folder())
+	to, err := p.FolderFor(ctx, f.Folder())
 	if err != nil || to.err != nil {
 		return false
 	}
@@ -217,51 +217,51 @@ func (r *Restore) hasNamesake(ctx context.Context, f *File) bool {
 }
 
 // FolderFor returns the live folder for the messages of another. It need not exist.
-func (r *Restore) FolderFor(ctx context.Context, source *Dir) (*folder, error) {
-	if to := r.folders[source.Path]; to != nil && !r.To.IsSet() {
+func (p *Plan) FolderFor(ctx context.Context, source *Dir) (*folder, error) {
+	if to := p.folders[source.Path]; to != nil && !p.To.IsSet() {
 		return to, nil
 	}
 	var levels []string
 	to, parent := &folder{}, source.Path
-	switch to.top, to.public = r.namespaceOf(ctx, source); {
-	case r.To.path != "":
-		parent, levels = filepath.Dir(r.To.path), []string{filepath.Base(r.To.path)}
-		to.public = to.public && mountpoint.Within(r.To.path, to.top.Path)
-	case !r.To.IsSet():
-	case r.To.name == "." && to.public:
+	switch to.top, to.public = p.namespaceOf(ctx, source); {
+	case p.To.path != "":
+		parent, levels = filepath.Dir(p.To.path), []string{filepath.Base(p.To.path)}
+		to.public = to.public && mountpoint.Within(p.To.path, to.top.Path)
+	case !p.To.IsSet():
+	case p.To.name == "." && to.public:
 		return nil, errors.New("its namespace has no INBOX; give --to another name, or the absolute path of a folder")
-	case r.To.name == ".":
+	case p.To.name == ".":
 		parent = to.top.Path
-	case r.nestsFolders(ctx, to.top):
-		parent, levels = to.top.Path, r.To.levels()
+	case p.nestsFolders(ctx, to.top):
+		parent, levels = to.top.Path, p.To.levels()
 	default:
-		parent, levels = to.top.Path, []string{r.To.name}
+		parent, levels = to.top.Path, []string{p.To.name}
 	}
-	if to.Base = filepath.Join(parent, filepath.Join(levels...)); r.To.tree {
+	if to.Base = filepath.Join(parent, filepath.Join(levels...)); p.To.tree {
 		if levels = append(levels, mailmerge.NameOf(to.top.Path, source.Path)...); levels[0][0] == '.' {
 			levels = []string{strings.Join(levels, ".")}
 		}
 	}
 	to.Path = filepath.Join(parent, filepath.Join(levels...))
-	return r.folderAt(ctx, to), nil
+	return p.folderAt(ctx, to), nil
 }
 
 // folderAt returns the folder that has the path of a new one. It lists the messages on the first call.
-func (r *Restore) folderAt(ctx context.Context, to *folder) *folder {
-	if r.folders[to.Path] == nil {
-		to.Folder, to.planned, to.sources = mailmerge.NewFolder(r.Store, to.Path, r.DryRun), map[string]bool{}, map[keywordSource]maildir.Keywords{}
+func (p *Plan) folderAt(ctx context.Context, to *folder) *folder {
+	if p.folders[to.Path] == nil {
+		to.Folder, to.planned, to.sources = mailmerge.NewFolder(p.Store, to.Path, p.DryRun), map[string]bool{}, map[keywordSource]maildir.Keywords{}
 		to.wasEmpty, to.err = to.IsEmpty(ctx)
-		r.folders[to.Path] = to
+		p.folders[to.Path] = to
 	}
-	return r.folders[to.Path]
+	return p.folders[to.Path]
 }
 
 // createFolder creates a folder of RestoreOptions.To.
-func (r *Restore) createFolder(ctx context.Context, to *folder) (err error) {
-	if r.To.path == "" {
-		err = r.ensure(ctx, to.top)
+func (p *Plan) createFolder(ctx context.Context, to *folder) (err error) {
+	if p.To.path == "" {
+		err = p.ensure(ctx, to.top)
 	}
-	if err != nil || r.DryRun || to.created {
+	if err != nil || p.DryRun || to.created {
 		return err
 	}
 	err = to.Create(ctx, to.Path == to.top.Path)
@@ -270,18 +270,18 @@ func (r *Restore) createFolder(ctx context.Context, to *folder) (err error) {
 }
 
 // namespaceOf returns the top of a folder's namespace. A public one has no inbox.
-func (r *Restore) namespaceOf(ctx context.Context, folder *Dir) (top *Dir, public bool) {
-	top = r.inboxOf(ctx, folder)
-	if above := r.publicTopOf(ctx, top); above != nil {
+func (p *Plan) namespaceOf(ctx context.Context, folder *Dir) (top *Dir, public bool) {
+	top = p.inboxOf(ctx, folder)
+	if above := p.publicTopOf(ctx, top); above != nil {
 		return above, true
 	}
 	return top, false
 }
 
 // inboxOf returns the top of the Maildir that holds a folder.
-func (r *Restore) inboxOf(ctx context.Context, folder *Dir) *Dir {
-	for d := folder; d.Parent != nil && d != r.account; d = d.Parent {
-		if d.Parent.IsMaildir() || r.exists(ctx, d.Parent.Path, "cur") {
+func (p *Plan) inboxOf(ctx context.Context, folder *Dir) *Dir {
+	for d := folder; d.Parent != nil && d != p.Tree.Top; d = d.Parent {
+		if d.Parent.IsMaildir() || p.exists(ctx, d.Parent.Path, "cur") {
 			folder = d.Parent
 		}
 	}
@@ -289,16 +289,16 @@ func (r *Restore) inboxOf(ctx context.Context, folder *Dir) *Dir {
 }
 
 // publicTopOf returns the top of a namespace without an inbox, or nil. No folder lies above the given one.
-func (r *Restore) publicTopOf(ctx context.Context, folder *Dir) *Dir {
+func (p *Plan) publicTopOf(ctx context.Context, folder *Dir) *Dir {
 	name := filepath.Base(folder.Path)
-	if folder == r.account || mailmerge.IsMaildirName(name) || r.exists(ctx, folder.Path, maildir.UIDValidityFile) {
+	if folder == p.Tree.Top || mailmerge.IsMaildirName(name) || p.exists(ctx, folder.Path, maildir.UIDValidityFile) {
 		return nil
 	}
-	if name[0] == '.' && folder.Parent != r.account { // in a home, it may be a hidden Maildir
+	if name[0] == '.' && folder.Parent != p.Tree.Top { // in a home, it may be a hidden Maildir
 		return folder.Parent
 	}
-	for d := folder; d.Parent != nil && d != r.account; d = d.Parent {
-		if r.exists(ctx, d.Parent.Path, maildir.UIDValidityFile) {
+	for d := folder; d.Parent != nil && d != p.Tree.Top; d = d.Parent {
+		if p.exists(ctx, d.Parent.Path, maildir.UIDValidityFile) {
 			return d.Parent
 		}
 	}

@@ -26,6 +26,8 @@ type Store interface {
 	Reach(ctx context.Context, dir string) (reach.Path, error)
 	// IsUnfinished reports whether Mkdir was killed before it gave a directory its owner.
 	IsUnfinished(dir string, like objstore.Attr) bool
+	// StatFS returns at least the total and the available space.
+	StatFS(context.Context) (objstore.StatFS, error)
 }
 
 // Mount is a path in a live store. The path need not exist.
@@ -34,8 +36,9 @@ type Mount struct {
 
 	Store    Store
 	Contents mailmerge.Source // its files, in the trash or not
+	Quotas   func(ctx context.Context, dir objstore.Ino) (Quotas, error)
 
-	// These need a real mount. Without them, only Plan.Apply works, for the Maildir files of a Tree with Salvage.
+	// These need a real mount. Without them, only Sequence.Run works, and Plan.Apply for the Maildir files of a Tree with Salvage.
 	Source Source
 	Target *onmount.Target
 
@@ -45,7 +48,7 @@ type Mount struct {
 // Open takes a path, the mount point above it, and the process that serves it.
 func Open(path, point string, source Source) (*Mount, error) {
 	to, err := onmount.Open(point)
-	return &Mount{Path: path, Source: source, Contents: &contents{Source: source}, Store: to, Target: to, successors: map[string][]mailmerge.Owner{}}, err
+	return &Mount{Path: path, Source: source, Contents: &contents{Source: source}, Quotas: source.Quotas, Store: to, Target: to, successors: map[string][]mailmerge.Owner{}}, err
 }
 
 // Close releases the mount.
@@ -81,15 +84,14 @@ func (m *Mount) exists(ctx context.Context, dir, name string) bool {
 	return err == nil && a != nil
 }
 
-// nearest returns the path and the attributes of a directory, or else of the first one above it that exists.
+// nearest returns the path and the attributes of a directory, or else of the first one above it that can be reached.
 func (m *Mount) nearest(ctx context.Context, dir string) (string, objstore.Attr, error) {
-	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if a, err := m.Store.Stat(ctx, dir); err == nil && a != nil {
-			return dir, *a, nil
+	for ; ; dir = filepath.Dir(dir) {
+		a, err := m.Store.Stat(ctx, dir)
+		if found := err == nil && a != nil; found || errors.Is(err, objstore.Unavailable) || dir == filepath.Dir(dir) {
+			return dir, *cmp.Or(a, new(objstore.Attr)), err
 		}
 	}
-	a, err := m.Store.Stat(ctx, dir)
-	return dir, *cmp.Or(a, new(objstore.Attr)), err
 }
 
 // Root returns the mount point.

@@ -16,10 +16,6 @@ type Origin interface {
 	// Quota returns the earlier limit of the account.
 	Quota(ctx context.Context) (quota.Amount, error)
 
-	// Returned follows the copy of a file.
-	Returned(f *File)
-	// Release follows each change of a directory's Finished or Users.
-	Release(d *Dir)
-	// Commit follows a batch, once all that has returned is durable. Files are the copied ones of that batch.
-	Commit(ctx context.Context, files []*File) error
+	// Commit follows a batch, once all that has returned is durable. It names the files and directories that are new since the last call.
+	Commit(ctx context.Context, files []*File, dirs []*Dir) error
 }

@@ -48,9 +48,15 @@ type Plan struct {
 	*Restore
 	Tree    *Tree
 	Account string // the account that receives them
+	origin  Origin
 	jobs    []*job
 	dirs    []*Dir // to create even if no job needs them
 	rights  []*Dir // existing folders that get their rights back
+
+	folders map[string]*folder // by path
+	closed  map[string]*Dir    // by path; see planClosed
+	made    map[string]bool    // paths of the directories that were created
+	back    []*Dir             // the directories that exist again, until commit tells the origin
 
 	heldBack    map[*Dir]error // mdbox folders that stay in the trash
 	needsResync bool           // the admin has asked for one of those
@@ -61,16 +67,14 @@ type Plan struct {
 
 // NewPlan changes nothing. Files and dirs are the selected ones.
 func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File, dirs []*Dir) (*Plan, error) {
-	r.origin, r.offered = o, t
-	r.folders, r.made, r.account = map[string]*folder{}, map[string]bool{}, t.Top
 	if !r.DryRun { // only a dry run cannot see the files of its earlier plans
 		clear(r.claimed)
 	}
-	p := &Plan{Restore: r, Tree: t, Account: r.To.Account(t.Top.Path)}
+	p := &Plan{Restore: r, Tree: t, Account: r.To.Account(t.Top.Path), origin: o, folders: map[string]*folder{}, made: map[string]bool{}}
 	r.askLayout(ctx, p.Account)
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.Total += int64(len(files))
-	returned, err := r.origin.Present(ctx, p, files)
+	returned, err := o.Present(ctx, p, files)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +83,7 @@ func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File,
 		j := &job{File: f, dir: f.Dir.Path, name: f.Name}
 		switch {
 		case p.hasNamesake(ctx, f):
-			j.err = r.planMessage(ctx, j)
+			j.err = p.planMessage(ctx, j)
 		case returned[f] != nil:
 			j.err = returned[f]
 		case r.skipsAsMoved(f):
@@ -92,7 +96,7 @@ func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File,
 		case r.To.IsSet() && !f.IsMessage():
 			j.err = errDboxElsewhere
 		case f.IsMessage():
-			j.err = r.planMessage(ctx, j)
+			j.err = p.planMessage(ctx, j)
 		default:
 			j.err = r.planFile(ctx, f)
 		}
@@ -158,7 +162,7 @@ func (p *Plan) runWith(ctx context.Context, doubt error, apply func(context.Cont
 		}
 	}
 	need.Files += uint64(len(p.newDirs(ctx)))
-	return p.Sequence.Run(ctx, p.Account, doubt, mailmerge.Plan{
+	return p.Sequence.Run(ctx, p.Account, doubt, Steps{
 		Need: need, Check: p.check, Apply: apply, Confirm: p.confirm,
 	})
 }

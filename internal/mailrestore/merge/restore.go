@@ -62,18 +62,13 @@ type Restored struct {
 type Restore struct {
 	*Mount
 	RestoreOptions
-	origin   Origin // of the current plan
-	offered  *Tree
 	Sequence *Sequence
 	Result   Restored
 	Total    int64
 	ready    map[*Dir]error      // directories that exist, or why not
-	folders  map[string]*folder  // by path
 	claimed  map[placedName]bool // other files, and in a dry run also messages and directories
-	made     map[string]bool     // paths of the directories that were created
 	nested   map[string]bool     // by path; see nestsFolders
-	closed   map[string]*Dir     // by path; see planClosed
-	account  *Dir                // the top of the current volume
+	previous *Dir                // the top of the last tree that RestoreTree has planned
 
 	owner     mailmerge.Owner            // of the current volume, if it is removed
 	ToOwner   bool                       // its mail returns to the person that it belonged to
@@ -123,9 +118,9 @@ func (r *Restore) RestoreTree(ctx context.Context, o Origin, t *Tree, files []*F
 	}
 	// The deletion has changed each entry's ctime, so every namesake is read, even if health lists no damage.
 	r.ToOwner, r.Comparer = doubt == nil, mailmerge.NewComparer(t.From, r.Contents)
-	hasReturned := r.account != nil && r.account.Path == top.Path && r.account.Removed() && !r.account.Replaced
-	followsNewer := r.named[top.Path] && r.account.Attr.Ino != top.Attr.Ino
-	r.named[top.Path] = true
+	hasReturned := r.previous != nil && r.previous.Path == top.Path && r.previous.Removed() && !r.previous.Replaced
+	followsNewer := r.named[top.Path] && r.previous.Attr.Ino != top.Attr.Ino
+	r.named[top.Path], r.previous = true, top
 	p, err := r.NewPlan(ctx, o, t, files, dirs)
 	if err != nil {
 		return r.Refuse(ctx, t, err)
@@ -146,7 +141,7 @@ func (r *Restore) RestoreTree(ctx context.Context, o Origin, t *Tree, files []*F
 	if create {
 		apply = p.applyToNewAccount
 	}
-	if err := p.runWith(ctx, doubt, apply); mailmerge.IsRefusal(err) || errors.Is(err, lockfile.ErrChanged) {
+	if err := p.runWith(ctx, doubt, apply); IsRefusal(err) || errors.Is(err, lockfile.ErrChanged) {
 		return r.Refuse(ctx, t, err)
 	} else if err != nil {
 		return p.explainClosed(err)

@@ -2,20 +2,35 @@ package merge
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"pillarbox/internal/core/terminal"
-	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailserver/doveadm"
-	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
-// Sequence is a mailmerge.Sequence on a mount, with this host's Dovecot.
+// Steps add files to one account. They come from a Plan, an import by Dovecot, or the copy of a whole account.
+type Steps struct {
+	Need quota.Amount // zero if the account lacks nothing
+	// Check changes nothing. It may strike single messages from the plan; an error refuses all of it. It may be nil.
+	Check func(context.Context) error
+	// Apply makes the additions and reports them. In a dry run, it only reports them. It must call Sequence.Adding.
+	Apply func(context.Context) error
+	// Confirm asks the mail server for the added messages. It may be nil.
+	Confirm func(context.Context) error
+}
+
+// refusal is the error of Steps that have written nothing.
+type refusal struct{ error }
+
+func (r refusal) Unwrap() error { return r.error }
+
+// IsRefusal reports whether Sequence.Run has failed before its first write.
+func IsRefusal(err error) bool { return errors.As(err, new(refusal)) }
+
+// Sequence runs the Steps of one command, with this host's Dovecot. Without a dovecotConf, Run is safe for concurrent use.
 type Sequence struct {
 	Confirmed int      // the messages and mdbox files that Dovecot has read
 	Notes     []string // for the admin
@@ -23,7 +38,8 @@ type Sequence struct {
 	NeedsSpace bool
 
 	mount    *Mount
-	steps    mailmerge.Sequence
+	dryRun   bool
+	booked   bookings
 	dovecot  doveadm.Server
 	began    time.Time
 	accounts map[string]confirmation // by path
@@ -31,10 +47,7 @@ type Sequence struct {
 
 // NewSequence begins a restore. An empty dovecotConf selects Dovecot's default.
 func (m *Mount) NewSequence(dryRun bool, dovecotConf string) *Sequence {
-	return &Sequence{
-		mount: m, steps: mailmerge.Sequence{DryRun: dryRun}, dovecot: doveadm.Server{Conf: dovecotConf},
-		began: time.Now(), accounts: map[string]confirmation{},
-	}
+	return &Sequence{mount: m, dryRun: dryRun, dovecot: doveadm.Server{Conf: dovecotConf}, began: time.Now(), accounts: map[string]confirmation{}}
 }
 
 // Note adds a text to Notes, once.
@@ -44,41 +57,35 @@ func (s *Sequence) Note(text string) {
 	}
 }
 
-// Run checks, applies and confirms a plan. Doubt is the reason for which nothing may be added, or nil. Apply must call Adding.
-func (s *Sequence) Run(ctx context.Context, account string, doubt error, p mailmerge.Plan) error {
-	if doubt == nil && p.Need != (quota.Amount{}) {
-		doubt = s.dovecot.CheckConf(ctx)
+// Run checks, applies and confirms the additions to an account, which need not exist.
+// Doubt is the reason for which nothing may be added, such as a new owner, or nil.
+func (s *Sequence) Run(ctx context.Context, account string, doubt error, steps Steps) error {
+	if steps.Need == (quota.Amount{}) {
+		return steps.Apply(ctx)
 	}
-	a := mailmerge.Account{Path: account, Doubt: doubt, Quotas: func(ctx context.Context) (quota.Status, error) {
-		_, dir, err := s.mount.nearest(ctx, account)
-		if err != nil {
-			return quota.Status{}, err
-		}
-		q, err := s.Quotas(ctx, dir.Ino)
-		return q.Status, err
-	}}
-	if s.NeedsSpace {
-		a.Space = s.space
+	if doubt == nil {
+		doubt = s.check(ctx, account, steps)
 	}
-	return s.steps.Run(ctx, a, p)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	} else if doubt != nil {
+		return refusal{doubt}
+	}
+	if err := steps.Apply(ctx); err != nil || s.dryRun || steps.Confirm == nil {
+		return err
+	}
+	return steps.Confirm(ctx)
 }
 
-func (s *Sequence) space(context.Context) (objstore.StatFS, error) {
-	var st unix.Statfs_t
-	err := unix.Statfs(s.mount.Root(), &st)
-	return objstore.StatFS{Total: st.Blocks * uint64(st.Bsize), Avail: st.Bavail * uint64(st.Bsize)}, err
-}
-
-// Quotas returns the limits of a domain or an account, which may be removed.
-func (s *Sequence) Quotas(ctx context.Context, dir objstore.Ino) (Quotas, error) {
-	if dir == objstore.VolumeRoot(objstore.RootVolume) {
-		return Quotas{}, nil
+func (s *Sequence) check(ctx context.Context, account string, steps Steps) error {
+	err := s.dovecot.CheckConf(ctx)
+	if err == nil && steps.Check != nil {
+		err = steps.Check(ctx)
 	}
-	q, err := s.mount.Source.Quotas(ctx, dir)
 	if err != nil {
-		return q, fmt.Errorf("read the quotas: %w", err)
+		return err
 	}
-	return q, nil
+	return s.checkRoom(ctx, account, steps.Need) // last, because Check can take long
 }
 
 // asksDovecot is false without a mount, because Dovecot then has no path for the mail.

@@ -81,16 +81,11 @@ func (f *File) Offer() mailmerge.File {
 	return mailmerge.File{From: f.From, Name: f.Name, Attr: f.Attr}
 }
 
-// InFolder is Offer for a Maildir message, with its folder.
-func (f *File) InFolder() mailmerge.Offer {
-	return mailmerge.Offer{File: f.Offer(), Folder: f.Folder().Path}
-}
-
 // OffersOf returns the Maildir messages among some files.
 func OffersOf(files []*File) (offers []mailmerge.Offer) {
 	for _, f := range files {
 		if f.IsMessage() {
-			offers = append(offers, f.InFolder())
+			offers = append(offers, mailmerge.Offer{File: f.Offer(), Folder: f.Folder().Path})
 		}
 	}
 	return offers

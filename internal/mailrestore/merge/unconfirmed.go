@@ -54,7 +54,7 @@ func (s *Sequence) mark(ctx context.Context, account string) error {
 // Adding must precede the moment from which a repeated restore would find new mail present.
 // The account must exist.
 func (s *Sequence) Adding(ctx context.Context, account string) error {
-	if s.steps.DryRun || s.accounts[account] == marked || !s.asksDovecot(ctx) {
+	if s.dryRun || s.accounts[account] == marked || !s.asksDovecot(ctx) {
 		return nil
 	}
 	return s.mark(ctx, account)
@@ -67,7 +67,7 @@ func (s *Sequence) Unconfirmed(account string) { s.accounts[account] = unconfirm
 // earlier restores that Dovecot still cannot read, by path.
 func (s *Sequence) Finish(ctx context.Context, account string) (map[string]error, error) {
 	state := s.accounts[account]
-	if s.steps.DryRun || state == finished {
+	if s.dryRun || state == finished {
 		return nil, nil
 	}
 	if _, err := onmount.Lstat(filepath.Join(account, unindexedMark)); err == nil {

@@ -27,14 +27,8 @@ func (d Dir) fail(op, name string, err error) error {
 	return nil
 }
 
-// Mkdir implements mailmerge.Dir.
-func (d Dir) Mkdir(ctx context.Context, name string, like objstore.Attr) error {
-	_, err := d.MkdirWith(ctx, name, like, func(mailmerge.Inode) error { return nil })
-	return err
-}
-
-// MkdirWith calls prepare before the directory gets its owner. It completes an interrupted call.
-func (d Dir) MkdirWith(_ context.Context, name string, like objstore.Attr, prepare func(mailmerge.Inode) error) (made bool, _ error) {
+// Mkdir calls prepare before the directory gets its owner. It completes an interrupted call.
+func (d Dir) Mkdir(_ context.Context, name string, like objstore.Attr, prepare func(mailmerge.Inode) error) (made bool, _ error) {
 	err := unix.Mkdirat(d.fd(), name, 0o700)
 	if errors.Is(err, unix.EEXIST) && !IsUnfinished(filepath.Join(d.Name(), name), like) {
 		return false, nil

@@ -149,9 +149,6 @@ func (t *Target) Read(_ context.Context, path string, limit int64) (text string,
 	return text, err
 }
 
-// Readlink implements mailmerge.Target.
-func (*Target) Readlink(_ context.Context, path string) (string, error) { return os.Readlink(path) }
-
 // Append implements mailmerge.Target.
 func (t *Target) Append(_ context.Context, path string, limit int64, more func(string) string) error {
 	return t.withFile(path, unix.O_RDWR|unix.O_APPEND, limit, func(f *os.File, old string) error {
@@ -175,3 +172,10 @@ func (*Target) Reach(_ context.Context, dir string) (reach.Path, error) { return
 
 // IsUnfinished implements merge.Store.
 func (*Target) IsUnfinished(dir string, like objstore.Attr) bool { return IsUnfinished(dir, like) }
+
+// StatFS implements merge.Store.
+func (t *Target) StatFS(context.Context) (objstore.StatFS, error) {
+	var st unix.Statfs_t
+	err := unix.Statfs(t.Root(), &st)
+	return objstore.StatFS{Total: st.Blocks * uint64(st.Bsize), Avail: st.Bavail * uint64(st.Bsize)}, err
+}

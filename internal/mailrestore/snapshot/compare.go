@@ -3,7 +3,6 @@ package snapshot
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -110,14 +109,12 @@ func (c *Comparison) findMissing(ctx context.Context, live []*mailmerge.Live) er
 	inventory := mailmerge.NewInventory(c.comparer, c.tree.Top.Path, merge.OffersOf(c.tree.Files), live)
 	rewind := c.tree.snapshot.Rewind
 	c.live, inventory.TrashCounts = live, rewind != nil
-	if err := inventory.Prepare(ctx, merge.OffersOf(files)); err != nil {
+	findings, err := inventory.FindAll(ctx, merge.OffersOf(files))
+	if err != nil {
 		return err
 	}
-	for _, f := range files {
-		found, err := inventory.Find(ctx, f.InFolder())
-		if ctx.Err() != nil || errors.Is(err, objstore.Unavailable) {
-			return cmp.Or(context.Cause(ctx), err)
-		}
+	for i, f := range files {
+		found, err := findings[i], findings[i].Err
 		if err == nil && found.Copy != nil && found.Bad() == nil {
 			c.pairs = append(c.pairs, pair{f, found.Copy})
 		}

@@ -2,10 +2,7 @@ package snapshot
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
@@ -30,9 +27,9 @@ func (m *Merge) DboxFolder(path string) (_ DboxFolder, found bool) {
 
 // CheckRights checks a live folder that has replaced this one.
 func (f DboxFolder) CheckRights(ctx context.Context, empty bool) error {
-	missing, err := mailmerge.CheckRights(ctx, f.plan.Target, f.dir.Path, f.dir.OfferedRights(), empty || f.plan.Tree.Top.Replaced)
+	missing, err := f.plan.CheckRights(ctx, f.dir, empty)
 	if missing {
-		f.plan.Note(mailmerge.NoteRights(f.dir.Path))
+		f.plan.NoteRights(f.dir)
 	}
 	return err
 }
@@ -60,7 +57,7 @@ func restoreDboxSubscriptions(ctx context.Context, p *merge.Plan) error {
 		if !lost || !f.Within(p.Path) {
 			continue
 		}
-		if err := p.CopyFile(ctx, f, f.Dir.Path, f.Name); err != nil && !errors.Is(err, unix.EEXIST) {
+		if err := p.CopyMissing(ctx, f); err != nil {
 			return err
 		}
 	}

@@ -20,9 +20,7 @@ type origin struct {
 func (origin) Present(context.Context, *merge.Plan, []*merge.File) (map[*merge.File]error, error) {
 	return nil, nil
 }
-func (origin) Returned(*merge.File)                        {}
-func (origin) Release(*merge.Dir)                          {}
-func (origin) Commit(context.Context, []*merge.File) error { return nil }
+func (origin) Commit(context.Context, []*merge.File, []*merge.Dir) error { return nil }
 
 func (o origin) WasSubscribed(ctx context.Context, p *merge.Plan, _ *merge.Dir, name mailmerge.FolderName, path string) (_ bool, err error) {
 	if o.subscriptions[path] == nil {

@@ -79,7 +79,7 @@ func (c *Comparison) RevertSettings(ctx context.Context) error {
 	}
 	for _, path := range changed {
 		if !r.DryRun && maildir.HasRole(filepath.Base(path), maildir.Rights) {
-			err = errors.Join(err, mailmerge.ResetRightsList(ctx, c.mount.Target, filepath.Dir(path)))
+			err = errors.Join(err, c.mount.ResetRightsList(ctx, filepath.Dir(path)))
 		}
 	}
 	return err
@@ -128,15 +128,7 @@ func (c *Comparison) replace(ctx context.Context, copied mailmerge.File, path st
 		return nil
 	}
 	copied.Name = maildir.TempPrefix + "rollback"
-	if err := mailmerge.Remove(ctx, c.mount.Target, filepath.Join(filepath.Dir(path), copied.Name)); err != nil {
-		return err
-	}
-	return c.mount.Target.Change(ctx, filepath.Dir(path), func(dir mailmerge.Dir) error {
-		if err := copied.CopyInto(ctx, dir); err != nil {
-			return err
-		}
-		return errors.Join(dir.Rename(ctx, copied.Name, filepath.Base(path)), dir.Sync(ctx))
-	})
+	return copied.Replace(ctx, c.mount.Target, path)
 }
 
 // createDir creates a missing directory of scripts.
@@ -146,7 +138,7 @@ func (c *Comparison) createDir(ctx context.Context, d *merge.Dir) error {
 	} else if err := c.createDir(ctx, d.Parent); err != nil {
 		return err
 	}
-	return c.mount.Target.Change(ctx, d.Parent.Path, func(dir mailmerge.Dir) error { return dir.Mkdir(ctx, filepath.Base(d.Path), d.Attr) })
+	return mailmerge.Mkdir(ctx, c.mount.Target, d.Path, d.Attr)
 }
 
 // Resubscribe adds the earlier subscriptions.

@@ -38,8 +38,8 @@ func (p *origin) Quota(ctx context.Context) (quota.Amount, error) {
 	return q.Own, err
 }
 
-// Returned chooses the entries that leave the trash because a file has returned.
-func (p *origin) Returned(f *merge.File) {
+// returned chooses the entries that leave the trash because a file has returned.
+func (p *origin) returned(f *merge.File) {
 	if !p.To.KeepsFolders() {
 		p.of.gone.file(f)
 		return
@@ -52,14 +52,16 @@ func (p *origin) Returned(f *merge.File) {
 	}
 }
 
-func (p *origin) Release(d *merge.Dir) { p.of.gone.release(d) }
-
 // Commit takes the entries out of the trash. It marks those that a hold keeps there.
-func (p *origin) Commit(ctx context.Context, files []*merge.File) error {
+func (p *origin) Commit(ctx context.Context, files []*merge.File, dirs []*merge.Dir) error {
+	for _, d := range dirs {
+		p.of.gone.finish(d)
+	}
 	for _, f := range files {
-		if !p.of.held {
-			break
-		} else if err := p.Source.MarkRestored(ctx, f.TrashID); err != nil {
+		if p.returned(f); !p.of.held {
+			continue
+		}
+		if err := p.Source.MarkRestored(ctx, f.TrashID); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 
 	"pillarbox/internal/mailrestore/merge"
@@ -87,7 +88,7 @@ func (r *restorer) fromTrash(ctx context.Context, t *tree) error {
 		return r.RestoreTree(ctx, o, t.Tree, files, dirs, true)
 	}
 	locked := false
-	err = r.WithLock(ctx, account, func(ctx context.Context) (err error) {
+	err = r.WithAccountLock(ctx, account, r.Waiting, func(ctx context.Context, _ *os.File) (err error) {
 		locked = true
 		if files, dirs, err = r.stillInTrash(ctx, t, files, dirs); err != nil || len(files)+len(dirs) == 0 {
 			return err

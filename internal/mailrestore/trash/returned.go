@@ -3,7 +3,6 @@ package trash
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -205,15 +204,13 @@ func (p *origin) findBadCopies(ctx context.Context, files []*merge.File, listing
 	files = slices.DeleteFunc(slices.Clone(files), func(f *merge.File) bool {
 		return !f.IsMessage() || f.WentWithDir || p.To.IsSet() || !p.ToOwner || len(inventory.Named(f.Name)) == 0
 	})
-	if err := inventory.Prepare(ctx, merge.OffersOf(files)); err != nil {
+	findings, err := inventory.FindAll(ctx, merge.OffersOf(files))
+	if err != nil {
 		return err
 	}
-	for _, f := range files {
-		found, err := inventory.Find(ctx, f.InFolder())
-		if ctx.Err() != nil || errors.Is(err, objstore.Unavailable) {
-			return cmp.Or(context.Cause(ctx), err)
-		} else if err != nil {
-			f.CompareErr = err
+	for i, f := range files {
+		if found := findings[i]; found.Err != nil {
+			f.CompareErr = found.Err
 		} else if f.Bad = found.Bad(); f.Bad != nil {
 			bad[f.Bad] = true
 		}

@@ -24,7 +24,7 @@ func skipWithDoveadm(ctx context.Context, account string, opt Options) (r Result
 		return r, err
 	}
 	// Two hosts that copy at once would double the messages.
-	err = lockfile.WithAccount(ctx, dir, func() {}, func(ctx context.Context, lock *os.File) error {
+	err = lockfile.WithAccount(ctx, dir, nil, func(ctx context.Context, lock *os.File) error {
 		d.Locks, r.askedDovecot = []*os.File{lock}, true
 		folders, err := d.Status(ctx, "uidnext guid", func(string) bool { return true })
 		for _, f := range folders {

@@ -85,9 +85,7 @@ func (r *run) subscribeIn(ctx context.Context, top string, paths []string) error
 		return err
 	}
 	r.j.touch(top)
-	err = to.Change(ctx, top, func(dir mailmerge.Dir) error {
-		return mailmerge.WriteFile(ctx, dir, maildir.SubscriptionsFile, "", mailmerge.FileAttrIn(like))
-	})
+	err = mailmerge.TextFile(maildir.SubscriptionsFile, "", mailmerge.FileAttrIn(like)).CopyTo(ctx, to, top)
 	if err != nil && !errors.Is(err, unix.EEXIST) {
 		return err
 	}

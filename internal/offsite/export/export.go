@@ -39,7 +39,7 @@ type Options struct {
 	Quota    bool                        // the copy replaces an account, and gets its quota
 	Above    reach.Path                  // the directories above the source; the copy keeps out the users whom they refuse
 	Progress func(files int64)           // may be nil
-	Waiting  func()                      // may be nil; another restore has the target's lock
+	Waiting  func(target string)         // may be nil; another restore has the target's lock
 	Begun    func(context.Context) error // may be nil; runs before the first file, while only the caller can enter the target
 	Closed   func(context.Context) error // may be nil; runs after the last file, while only the caller can enter the target
 	Copied   func() error                // may be nil; runs after the last file, while the target still counts as unfinished

@@ -79,16 +79,13 @@ func (t Target) Check() error {
 }
 
 // withLock creates the directory if necessary, and calls fn with its lock.
-func (t Target) withLock(ctx context.Context, waiting func(), fn func(context.Context, *os.File) error) error {
+func (t Target) withLock(ctx context.Context, waiting func(account string), fn func(context.Context, *os.File) error) error {
 	if err := os.MkdirAll(t.Dir, ClosedMode); err != nil {
 		return err
 	}
 	dir, err := os.Open(t.Dir)
 	if err != nil {
 		return err
-	}
-	if waiting == nil {
-		waiting = func() {}
 	}
 	return errors.Join(lockfile.WithAccount(ctx, dir, waiting, fn), dir.Close())
 }

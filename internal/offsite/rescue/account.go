@@ -98,8 +98,12 @@ func (a *account) run(ctx context.Context, before ...*account) (unlisted error) 
 	if a.deleted && len(a.holds) == 0 {
 		return nil
 	}
-	if erased, err := a.wasErased(ctx); erased || err != nil {
-		return err
+	if a.erasuresErr != nil {
+		return a.erasuresErr
+	}
+	if slices.ContainsFunc(a.erasures, func(e ship.Erasure) bool { return e.Erases(a.top.attr, a.top.path()) }) {
+		a.note(&a.report.Notes, "accounts that were erased since are left out")
+		return nil
 	}
 	a.nodes, unlisted = listVolume(ctx, a.from, a.top)
 	if a.opt.Diverged {
@@ -121,16 +125,6 @@ func (a *account) run(ctx context.Context, before ...*account) (unlisted error) 
 		}
 	}
 	return errors.Join(unlisted, a.mergeMissing(ctx), a.saveFiles(ctx), a.rescueHeld(ctx))
-}
-
-// wasErased obeys the records of the destination.
-func (a *account) wasErased(ctx context.Context) (bool, error) {
-	records, err := a.erasures.load(ctx, a.to.Client)
-	erased := slices.ContainsFunc(records, func(e ship.Erasure) bool { return e.Erases(a.top.attr, a.top.path()) })
-	if erased {
-		a.note(&a.report.Notes, "accounts that were erased since are left out")
-	}
-	return erased, err
 }
 
 // relate compares the account's history with those of the new primary and of other replicas.

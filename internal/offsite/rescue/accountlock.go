@@ -16,11 +16,7 @@ func (a *account) lockTarget(ctx context.Context) (*direct.AccountLock, error) {
 	if err != nil {
 		return nil, err
 	}
-	lock, err := a.to.target().LockAccount(ctx, a.target.path(), dir, func() {
-		if a.opt.Waiting != nil {
-			a.opt.Waiting(a.target.path())
-		}
-	})
+	lock, err := a.to.target().LockAccount(ctx, a.target.path(), dir, a.opt.Waiting)
 	if err != nil {
 		return nil, err
 	}

@@ -68,7 +68,7 @@ func (d *Disks) Rescue(ctx context.Context, access stack.Options, to *stack.Stac
 		}
 	}()
 	opt.Diverged = true
-	common := newRescuer(to, opt)
+	common := newRescuer(ctx, to, opt)
 	for _, disk := range d.all {
 		s, err := d.open(ctx, disk, access, to, common)
 		if err != nil {

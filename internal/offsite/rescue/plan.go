@@ -7,37 +7,20 @@ import (
 	"strings"
 
 	"pillarbox/internal/mailrestore/mailmerge"
-	"pillarbox/objstore"
-	"pillarbox/objstore/quota"
+	"pillarbox/internal/mailrestore/merge"
 )
 
-// runPlan adds files to the target, whose owner locate has established. After a refusal, they count as failed.
-func (a *account) runPlan(ctx context.Context, files []*node, p mailmerge.Plan) error {
+// runSteps adds files to the target, whose owner locate has established. After a refusal, they count as failed.
+func (a *account) runSteps(ctx context.Context, files []*node, steps merge.Steps) error {
 	for _, n := range files {
-		p.Need.Add(mailmerge.AmountOf(n.attr))
+		steps.Need.Add(mailmerge.AmountOf(n.attr))
 	}
-	to := mailmerge.Account{Path: a.target.path(), Quotas: a.quotas}
-	if a.to.Client.Map().Data().Outside == nil {
-		to.Space = a.to.StatFS
-	}
-	err := a.sequence.Run(ctx, to, p)
-	if !mailmerge.IsRefusal(err) {
+	err := a.sequence.Run(ctx, a.target.path(), nil, steps)
+	if !merge.IsRefusal(err) {
 		return err
 	}
 	a.settleAll(files, err)
 	return nil
-}
-
-// quotas returns those of the target, or of the nearest directory above it that exists.
-func (a *account) quotas(ctx context.Context) (quota.Status, error) {
-	for dir := a.target; dir.parent != nil; dir = dir.parent {
-		if ino, err := a.resolve(ctx, dir, false); err == nil {
-			return a.to.Client.Quotas(ctx, ino), nil
-		} else if !objstore.Gone(err) {
-			return quota.Status{}, err
-		}
-	}
-	return quota.Status{}, nil
 }
 
 // mergeMissing delivers the missing messages, if they fit.
@@ -45,7 +28,7 @@ func (a *account) mergeMissing(ctx context.Context) error {
 	if len(a.missing) == 0 {
 		return a.confirm(ctx)
 	}
-	err := a.runPlan(ctx, a.missing, mailmerge.Plan{Apply: a.deliverMissing, Confirm: a.confirm})
+	err := a.runSteps(ctx, a.missing, merge.Steps{Apply: a.deliverMissing, Confirm: a.confirm})
 	for _, file := range a.delivered {
 		a.note(&a.report.Delivered, file)
 	}

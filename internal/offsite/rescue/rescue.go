@@ -20,9 +20,9 @@ import (
 	"pillarbox/cachefs"
 	"pillarbox/cachefs/stack"
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/core/simsync"
 	"pillarbox/internal/mailrestore/direct"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
@@ -61,6 +61,10 @@ type Store struct {
 func (s Store) source() direct.Source { return direct.Source{FS: s.FS} }
 
 func (s Store) target() direct.Target { return direct.Target{FS: s.FS} }
+
+func (s Store) quotas(ctx context.Context, dir objstore.Ino) (merge.Quotas, error) {
+	return merge.Quotas{Status: s.Client.Quotas(ctx, dir)}, nil
+}
 
 // file offers a node's contents.
 func (s Store) file(n *node) mailmerge.File {
@@ -111,34 +115,19 @@ type rescuer struct {
 	opt         Options
 	names       *reservations
 	skipDeleted bool // the source may be merely outdated
-	sequence    *mailmerge.Sequence
+	sequence    *merge.Sequence
 	dovecot     *doveadm.Server
-	erasures    *erasures
-}
-
-// erasures are those of the destination.
-type erasures struct {
-	mu     simsync.Mutex
-	loaded bool
-	list   ship.Erasures
-}
-
-func (e *erasures) load(ctx context.Context, from *client.Client) (_ ship.Erasures, err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if !e.loaded {
-		e.list, err = shipping.Erasures(ctx, from)
-		e.loaded = err == nil
-	}
-	return e.list, err
+	erasures    ship.Erasures // of the destination
+	erasuresErr error         // why they are unknown; it fails each account
 }
 
 // newRescuer returns the part that all sources share.
-func newRescuer(to *stack.Stack, opt Options) rescuer {
-	return rescuer{
-		findings: newFindings(), to: Store{to.FS, to.Client}, opt: opt, names: &reservations{}, erasures: &erasures{},
-		sequence: &mailmerge.Sequence{DryRun: opt.DryRun}, dovecot: &doveadm.Server{Conf: opt.DovecotConf},
-	}
+func newRescuer(ctx context.Context, to *stack.Stack, opt Options) rescuer {
+	r := rescuer{findings: newFindings(), to: Store{to.FS, to.Client}, opt: opt, names: &reservations{}, dovecot: &doveadm.Server{Conf: opt.DovecotConf}}
+	r.sequence = (&merge.Mount{Store: r.to.target(), Quotas: r.to.quotas}).NewSequence(opt.DryRun, "")
+	r.sequence.NeedsSpace = to.Client.Map().Data().Outside == nil
+	r.erasures, r.erasuresErr = shipping.Erasures(ctx, to.Client)
+	return r
 }
 
 // Run compares all files. Every change of to must be durable when it returns.
@@ -146,7 +135,7 @@ func Run(ctx context.Context, from, to *stack.Stack, opt Options) (*Report, erro
 	if err := checkKeyFile(ctx, from); err != nil {
 		return nil, err
 	}
-	r := newRescuer(to, opt)
+	r := newRescuer(ctx, to, opt)
 	r.from = Store{from.FS, from.Client}
 	names, err := readCatalog(ctx, r.from)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/objstore"
 )
 
@@ -44,7 +44,7 @@ func (a *account) saveFiles(ctx context.Context) error {
 		return err
 	}
 	lacking := slices.DeleteFunc(slices.Clone(files), func(n *node) bool { return a.hasCopy(ctx, n, a.moved(n, dir)) })
-	return a.runPlan(ctx, lacking, mailmerge.Plan{Apply: func(ctx context.Context) error { return a.saveInto(ctx, dir, files, set, changed) }})
+	return a.runSteps(ctx, lacking, merge.Steps{Apply: func(ctx context.Context) error { return a.saveInto(ctx, dir, files, set, changed) }})
 }
 
 // saveInto copies some files of a set, and records its dboxes.

@@ -108,7 +108,7 @@ func (rd *reader) export(ctx context.Context, to export.Target, opt export.Optio
 	})
 	rd.r.step("writing the files of " + to.Dir)
 	opt.Progress = func(files int64) { rd.r.opt.Progress(files, max(files, int64(total))) }
-	opt.Waiting = rd.r.waitingFor(to.Dir)
+	opt.Waiting = rd.r.waiting
 	copied, err := export.Tree(ctx, rd.fs, to, opt)
 	if err == nil && copied.Kept > 0 {
 		rd.r.opt.Log.Warn("the account also keeps messages that only the interrupted restore had", "account", to.Dir, "messages", copied.Kept)
@@ -116,10 +116,8 @@ func (rd *reader) export(ctx context.Context, to export.Target, opt export.Optio
 	return copied, err
 }
 
-func (r *driver) waitingFor(account string) func() {
-	return func() {
-		r.opt.Log.Warn("waiting for another restore of this account, or for its 'doveadm import'", "account", account)
-	}
+func (r *driver) waiting(account string) {
+	r.opt.Log.Warn("waiting for another restore of this account, or for its 'doveadm import'", "account", account)
 }
 
 // findAccount looks up Options.Account.

@@ -12,6 +12,7 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailrestore/snapshot"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/objstore/quota"
@@ -82,7 +83,7 @@ func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) (err error) {
 	if d.box.Format == "sdbox" {
 		need.Files += p.mail.Files
 	}
-	return d.seq.Run(ctx, d.snapshot.Path, d.doubt, mailmerge.Plan{Need: need, Check: p.check, Apply: p.apply, Confirm: p.confirm})
+	return d.seq.Run(ctx, d.snapshot.Path, d.doubt, merge.Steps{Need: need, Check: p.check, Apply: p.apply, Confirm: p.confirm})
 }
 
 func (p *dboxPlan) addFolders(ctx context.Context, old []doveadm.Row, missing map[string][]doveadm.Row) error {

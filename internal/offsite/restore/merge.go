@@ -208,7 +208,7 @@ func (m *merger) lockedAccount(ctx context.Context, rd *reader, e rootEntry, s *
 		return m.account(ctx, rd, e, s, missing)
 	}
 	account := m.Folder.Account(s.Path)
-	return m.Mount.WithAccountLock(ctx, account, m.r.waitingFor(account), func(ctx context.Context, lock *os.File) error {
+	return m.Mount.WithAccountLock(ctx, account, m.r.waiting, func(ctx context.Context, lock *os.File) error {
 		if s.IsOutdated() {
 			return lockfile.ErrChanged
 		}
@@ -317,7 +317,7 @@ func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *snapshot.Snaps
 	if rd.target(s.Top, s.Path).Interrupted() { // the first run has checked the whole, and a part counts as used by now
 		need = quota.Amount{Files: 1}
 	}
-	return m.seq.Run(ctx, s.Path, nil, mailmerge.Plan{
+	return m.seq.Run(ctx, s.Path, nil, merge.Steps{
 		Need:  need,
 		Check: func(ctx context.Context) error { return c.CheckWhole(ctx, m.seq) },
 		Apply: func(ctx context.Context) error {

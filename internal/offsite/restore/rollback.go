@@ -79,7 +79,7 @@ func (m *merger) whileLocked(ctx context.Context, s *snapshot.Snapshot, fn func(
 	if m.DryRun {
 		return fn(ctx)
 	}
-	return m.Mount.WithAccountLock(ctx, s.Path, m.r.waitingFor(s.Path), func(ctx context.Context, _ *os.File) error { return fn(ctx) })
+	return m.Mount.WithAccountLock(ctx, s.Path, m.r.waiting, func(ctx context.Context, _ *os.File) error { return fn(ctx) })
 }
 
 // wasRemovedBefore reports whether the trash shows that an account was gone at the requested time.
