@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"strings"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/sparse"
 	"pillarbox/objstore"
 )
 
@@ -34,35 +34,40 @@ func Unnamed(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cache
 	return out, nil
 }
 
-// copyData leaves out holes. It stops when ctx ends, which a read of cached data would not notice.
+// copyData leaves out holes.
 func copyData(ctx context.Context, fs *cachefs.FS, src objstore.Attr, out *cachefs.Handle) error {
 	in, err := fs.Open(ctx, src.Ino)
 	if err != nil {
 		return err
 	}
 	defer in.Release()
-	buf := make([]byte, min(src.Size, objstore.ChunkSize))
-	for off, hole := uint64(0), uint64(0); ctx.Err() == nil; {
-		if off == hole {
-			if off, err = in.Seek(ctx, off, false); err == nil {
-				hole, err = in.Seek(ctx, off, true)
-			}
-		}
-		if errors.Is(err, cachefs.ErrNoData) || err == nil && off >= src.Size {
-			return nil
-		} else if err != nil {
-			return err
-		}
-		piece := buf[:min(uint64(len(buf)), hole-off, src.Size-off)]
-		if n, err := in.Read(ctx, piece, off); err != nil || n < len(piece) {
-			return cmp.Or(err, io.ErrUnexpectedEOF)
-		}
-		if _, err := out.Write(ctx, piece, off, cachefs.WriteOptions{}); err != nil {
-			return err
-		}
-		off += uint64(len(piece))
+	return sparse.EachRun(ctx, Opened{in, make([]byte, min(src.Size, objstore.ChunkSize))}, src, func(data []byte, off uint64) error {
+		_, err := out.Write(ctx, data, off, cachefs.WriteOptions{})
+		return cmp.Or(ctx.Err(), err) // a read of cached data would not notice the end of ctx
+	})
+}
+
+// Opened implements sparse.Reader for one open file.
+type Opened struct {
+	File   *cachefs.Handle
+	Buffer []byte // each Read fills it again
+}
+
+// Read implements sparse.Reader.
+func (o Opened) Read(ctx context.Context, _ objstore.Ino, off, length uint64) ([]byte, error) {
+	n, err := o.File.Read(ctx, o.Buffer[:min(length, uint64(len(o.Buffer)))], off)
+	return o.Buffer[:n], err
+}
+
+// NextData implements sparse.Reader.
+func (o Opened) NextData(ctx context.Context, _ objstore.Ino, off uint64) (start, length uint64, err error) {
+	if start, err = o.File.Seek(ctx, off, false); errors.Is(err, cachefs.ErrNoData) {
+		return 0, 0, nil
+	} else if err != nil {
+		return 0, 0, err
 	}
-	return ctx.Err()
+	end, err := o.File.Seek(ctx, start, true)
+	return start, end - start, err
 }
 
 func copyAttrs(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cachefs.FS, dst objstore.Ino) error {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/filecopy"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/lostgroup"
@@ -57,13 +58,7 @@ func (s Source) NextData(ctx context.Context, ino objstore.Ino, off uint64) (sta
 		return 0, 0, err
 	}
 	defer h.Release()
-	if start, err = h.Seek(ctx, off, false); errors.Is(err, cachefs.ErrNoData) {
-		return 0, 0, nil
-	} else if err != nil {
-		return 0, 0, err
-	}
-	end, err := h.Seek(ctx, start, true)
-	return start, end - start, err
+	return filecopy.Opened{File: h}.NextData(ctx, ino, off)
 }
 
 // CopyXattrs leaves out the attributes that belong to the store.

@@ -110,6 +110,9 @@ type Finding struct {
 	Err     error // why the search has failed; see Inventory.FindAll
 }
 
+// IsIntact reports whether the target has the message with its text.
+func (f Finding) IsIntact() bool { return f.Copy != nil && f.State == Intact }
+
 // Bad returns the copy that the message replaces, or nil. Beside a Copy, that is what an interrupted replacement has left.
 func (f Finding) Bad() *Live {
 	for _, bad := range slices.Concat(f.Changed, f.Unreadable) {

@@ -97,13 +97,6 @@ type Offer struct {
 	Folder string // its path in the target
 }
 
-type sizeAndTime struct {
-	size  uint64
-	mtime int64
-}
-
-func stampOf(a objstore.Attr) sizeAndTime { return sizeAndTime{a.Size, a.Mtime} }
-
 // Inventory decides which Maildir messages of a source an account has. A move keeps a message's name or its
 // inode, and a restore keeps its name. After both, only its size, time and contents are left.
 type Inventory struct {
@@ -117,27 +110,27 @@ type Inventory struct {
 
 	account string
 	offered map[string]bool // names
-	inodes  map[objstore.Ino]sizeAndTime
+	inodes  map[objstore.Ino]Stamp
 	places  map[place]bool
 	byName  map[string][]*Live
-	byStamp map[sizeAndTime][]*Live
+	byStamp map[Stamp][]*Live
 	byInode map[objstore.Ino][]*Live
 }
 
 // NewInventory takes all messages of the source, also those that the caller will not ask for.
 func NewInventory(c *Comparer, account string, offers []Offer, live []*Live) *Inventory {
 	inv := &Inventory{
-		Comparer: c, account: account, offered: map[string]bool{}, inodes: map[objstore.Ino]sizeAndTime{}, places: map[place]bool{},
-		byName: map[string][]*Live{}, byStamp: map[sizeAndTime][]*Live{}, byInode: map[objstore.Ino][]*Live{},
+		Comparer: c, account: account, offered: map[string]bool{}, inodes: map[objstore.Ino]Stamp{}, places: map[place]bool{},
+		byName: map[string][]*Live{}, byStamp: map[Stamp][]*Live{}, byInode: map[objstore.Ino][]*Live{},
 	}
 	for _, o := range offers {
 		name := nameKey(o.Name)
-		inv.offered[name], inv.inodes[o.Attr.Ino], inv.places[place{o.Folder, name}] = true, stampOf(o.Attr), true
+		inv.offered[name], inv.inodes[o.Attr.Ino], inv.places[place{o.Folder, name}] = true, StampOf(o.Attr), true
 	}
 	for _, l := range live {
 		if name := nameKey(path.Base(l.Path)); !maildir.IsDboxFile(l.Path) {
 			l.expected = inv.places[place{l.Folder(), name}]
-			inv.byName[name], inv.byStamp[stampOf(l.Attr)] = append(inv.byName[name], l), append(inv.byStamp[stampOf(l.Attr)], l)
+			inv.byName[name], inv.byStamp[StampOf(l.Attr)] = append(inv.byName[name], l), append(inv.byStamp[StampOf(l.Attr)], l)
 			inv.byInode[l.Attr.Ino] = append(inv.byInode[l.Attr.Ino], l)
 		}
 	}
@@ -173,9 +166,9 @@ func (inv *Inventory) candidates(o Offer) (own, moved, renamed []*Live) {
 			moved = append(moved, l)
 		}
 	}
-	for _, l := range inv.byStamp[stampOf(o.Attr)] {
+	for _, l := range inv.byStamp[StampOf(o.Attr)] {
 		stamp, offeredInode := inv.inodes[l.Attr.Ino]
-		switch otherMessage := inv.offered[nameKey(path.Base(l.Path))] || offeredInode && stamp == stampOf(l.Attr); {
+		switch otherMessage := inv.offered[nameKey(path.Base(l.Path))] || offeredInode && stamp == StampOf(l.Attr); {
 		case !spare(l) || slices.Contains(named, l) || l.Attr.Ino == o.Attr.Ino:
 		case !otherMessage && l.Attr.IsRegular() && o.Attr.IsRegular():
 			renamed = append(renamed, l)

@@ -52,5 +52,14 @@ func createdAtOnce(a, b objstore.Attr) bool {
 	return a.Atime == b.Atime && a.Atime%int64(time.Second) != 0 && age >= 0 && age < time.Second
 }
 
-// LooksAlike reports whether two files have the size and mtime that a copy preserves.
-func LooksAlike(a, b objstore.Attr) bool { return a.Size == b.Size && a.Mtime == b.Mtime }
+// Stamp is the size and the mtime of a file, which a move and a copy preserve.
+type Stamp struct {
+	size  uint64
+	mtime int64
+}
+
+// StampOf takes a file's attributes.
+func StampOf(a objstore.Attr) Stamp { return Stamp{a.Size, a.Mtime} }
+
+// LooksAlike reports whether two files have one Stamp.
+func LooksAlike(a, b objstore.Attr) bool { return StampOf(a) == StampOf(b) }

@@ -4,22 +4,18 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strings"
 
-	"pillarbox/internal/core/plural"
+	"pillarbox/internal/core/sparse"
 	"pillarbox/objstore"
 )
 
 // Source has the contents of files, by their inode numbers. It is safe for concurrent use.
 type Source interface {
+	sparse.Reader
 	// Prefetch precedes the reading of many files of one account.
 	Prefetch(ctx context.Context, files []objstore.Ino) error
-	// Read returns a part of a file or of a link's target. The result may be shorter than length.
-	Read(ctx context.Context, ino objstore.Ino, off, length uint64) ([]byte, error)
-	// NextData returns a file's first run of data at or after off. Its length is 0 if there is none.
-	NextData(ctx context.Context, ino objstore.Ino, off uint64) (start, length uint64, err error)
 	// CopyXattrs copies the extended attributes that a restored file or directory keeps.
 	CopyXattrs(ctx context.Context, from objstore.Ino, to Inode) error
 	Encrypted(ctx context.Context, vol objstore.VolumeID) (bool, error)
@@ -75,26 +71,9 @@ func (f *File) load(ctx context.Context) error {
 
 func isSymlink(a objstore.Attr) bool { return a.Mode&objstore.ModeType == objstore.ModeSymlink }
 
-func (f File) eachPart(ctx context.Context, off, end uint64, fn func(data []byte, off uint64) error) error {
-	for end = min(end, f.Attr.Size); off < end; {
-		data, err := f.From.Read(ctx, f.Attr.Ino, off, end-off)
-		if err == nil && len(data) == 0 {
-			err = fmt.Errorf("only %s could be read", plural.Of(off, f.Attr.Size, "byte", "bytes"))
-		}
-		if err == nil {
-			err = fn(data, off)
-		}
-		if err != nil {
-			return err
-		}
-		off += uint64(len(data))
-	}
-	return nil
-}
-
 // ReadRange copies the file's bytes from off up to end, or up to its size if that is less.
 func (f File) ReadRange(ctx context.Context, w io.Writer, off, end uint64) error {
-	return f.eachPart(ctx, off, end, func(data []byte, _ uint64) error {
+	return sparse.EachPart(ctx, f.From, f.Attr, off, end, func(data []byte, _ uint64) error {
 		_, err := w.Write(data)
 		return err
 	})
@@ -111,20 +90,8 @@ func (f File) Text(ctx context.Context, limit uint64) (string, error) {
 func (f File) EachRun(ctx context.Context, fn func(data []byte, off uint64) error) error {
 	if f.text != nil {
 		return fn(f.text.Bytes(), 0)
-	} else if f.Attr.Size <= max(f.Attr.Blocks*512, objstore.ResidentMax) {
-		return f.eachPart(ctx, 0, f.Attr.Size, fn)
 	}
-	for off := uint64(0); off < f.Attr.Size; {
-		start, length, err := f.From.NextData(ctx, f.Attr.Ino, off)
-		if err != nil || length == 0 {
-			return err
-		}
-		off = start + length
-		if err := f.eachPart(ctx, start, off, fn); err != nil {
-			return err
-		}
-	}
-	return nil
+	return sparse.EachRun(ctx, f.From, f.Attr, fn)
 }
 
 // Stage reads a regular file once, into a durable copy without a name.
@@ -166,4 +133,14 @@ func (f File) CopyInto(ctx context.Context, dir Dir) error {
 // CopyTo is CopyInto for the path of a directory.
 func (f File) CopyTo(ctx context.Context, to Target, dir string) error {
 	return to.Change(ctx, dir, func(d Dir) error { return f.CopyInto(ctx, d) })
+}
+
+// ListTrash returns the trash of a volume, oldest first. Page returns up to objstore.MaxTrashBatch entries that follow another.
+func ListTrash(ctx context.Context, vol objstore.VolumeID, page func(context.Context, objstore.VolumeID, objstore.TrashID) ([]objstore.TrashEntry, error)) (all []objstore.TrashEntry, _ error) {
+	for after := (objstore.TrashID{}); ; after = all[len(all)-1].TrashID {
+		entries, err := page(ctx, vol, after)
+		if all = append(all, entries...); err != nil || len(entries) < objstore.MaxTrashBatch {
+			return all, err
+		}
+	}
 }

@@ -36,10 +36,9 @@ func (it *Item) readHeader(ctx context.Context) {
 	if f := it.file; !f.IsMessage() || !f.Attr.IsRegular() {
 		return
 	}
-	var start bytes.Buffer
-	err := it.file.Offer().ReadRange(ctx, &start, 0, maxStart)
+	start, err := it.file.Offer().Text(ctx, maxStart)
 	if err == nil {
-		it.From, it.Subject, err = parseHeader(start.Bytes())
+		it.From, it.Subject, err = parseHeader([]byte(start))
 	}
 	if err != nil {
 		it.Error = err.Error()

@@ -11,14 +11,14 @@ import (
 	"pillarbox/objstore/quota"
 )
 
-// HomeSettings are those of a removed account whose home a delivery or a login has created again.
-type HomeSettings struct {
+// homeSettings are those of a removed account whose home a delivery or a login has created again.
+type homeSettings struct {
 	limit         quota.Amount
 	subscriptions map[string]mailmerge.Subscriptions // by the path of their file
 }
 
-// PlanHome returns no settings unless the plan is for the whole of such an account.
-func (p *Plan) PlanHome(ctx context.Context) (h HomeSettings, err error) {
+// planHome returns no settings unless the plan is for the whole of such an account.
+func (p *Plan) planHome(ctx context.Context) (h homeSettings, err error) {
 	top := p.Tree.Top
 	whole := p.Path == top.Path && !p.To.IsSet() && !p.Shallow && p.Includes(top.Deleted)
 	if !top.Replaced || !whole {
@@ -35,7 +35,8 @@ func (p *Plan) PlanHome(ctx context.Context) (h HomeSettings, err error) {
 }
 
 // RestoreHome follows the account's mail. A quota that was set meanwhile stays.
-func (p *Plan) RestoreHome(ctx context.Context, h HomeSettings) error {
+func (p *Plan) RestoreHome(ctx context.Context) error {
+	h := p.home
 	for path, names := range h.subscriptions {
 		if p.DryRun {
 			break

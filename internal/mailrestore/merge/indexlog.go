@@ -1,7 +1,6 @@
 package merge
 
 import (
-	"bytes"
 	"context"
 
 	"pillarbox/internal/core/maildir"
@@ -16,9 +15,8 @@ func (m *Mount) IndexDeleted(ctx context.Context, d *Dir) (bool, error) {
 	if f == nil {
 		return false, nil
 	}
-	var log bytes.Buffer
-	err := f.Offer().ReadRange(ctx, &log, 0, maxIndexLog)
-	return marksDeletion(log.Bytes()), err
+	log, err := f.Offer().Text(ctx, maxIndexLog)
+	return marksDeletion([]byte(log)), err
 }
 
 // marksDeletion reads a transaction log.

@@ -1,7 +1,6 @@
 package merge
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -84,7 +83,6 @@ func (m *Mount) isMail(ctx context.Context, f *File) (bool, error) {
 	if !f.Attr.IsRegular() || f.Name[0] == '.' {
 		return false, nil
 	}
-	var head bytes.Buffer
-	err := f.Offer().ReadRange(ctx, &head, 0, uint64(len(MboxStart)))
-	return head.String() == MboxStart, err
+	head, err := f.Offer().Text(ctx, uint64(len(MboxStart)))
+	return head == MboxStart, err
 }

@@ -52,6 +52,7 @@ type Plan struct {
 	jobs    []*job
 	dirs    []*Dir // to create even if no job needs them
 	rights  []*Dir // existing folders that get their rights back
+	home    homeSettings
 
 	folders map[string]*folder // by path
 	closed  map[string]*Dir    // by path; see planClosed
@@ -118,6 +119,9 @@ func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File,
 	}
 	p.noteReturnToTrash()
 	if err := p.confine(ctx); err != nil {
+		return nil, err
+	}
+	if p.home, err = p.planHome(ctx); err != nil {
 		return nil, err
 	}
 	return p, p.adopt(ctx)

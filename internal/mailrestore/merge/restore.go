@@ -133,10 +133,6 @@ func (r *Restore) RestoreTree(ctx context.Context, o Origin, t *Tree, files []*F
 	if r.DryRun && followsNewer && r.To.KeepsFolders() && len(p.mail()) > 0 {
 		r.Note(fmt.Sprintf(noteListedTwice, top.Path))
 	}
-	home, err := p.PlanHome(ctx)
-	if err != nil {
-		return r.Refuse(ctx, t, err)
-	}
 	apply := p.apply
 	if create {
 		apply = p.applyToNewAccount
@@ -154,5 +150,5 @@ func (r *Restore) RestoreTree(ctx context.Context, o Origin, t *Tree, files []*F
 			return err
 		}
 	}
-	return errors.Join(r.Finish(ctx, p.Account), p.RestoreHome(ctx, home))
+	return errors.Join(r.Finish(ctx, p.Account), p.RestoreHome(ctx))
 }

@@ -29,15 +29,20 @@ func (p Period) Includes(deleted int64) bool {
 // InLostSubfolder reports whether a directory belongs to a deleted Maildir++ subfolder of a path.
 // Such a folder lies beside its parent.
 func (d *Dir) InLostSubfolder(path string) bool {
-	if !strings.HasPrefix(d.Path, path+".") || filepath.Base(path)[0] != '.' || mailmerge.IsMaildirName(path) {
+	if extendsItsName := strings.HasPrefix(d.Path, path+"."); !extendsItsName || !isDottedFolder(path) {
 		return false
 	}
 	for ; d != nil; d = d.Parent {
-		if filepath.Dir(d.Path) == filepath.Dir(path) {
+		if isSibling := filepath.Dir(d.Path) == filepath.Dir(path); isSibling {
 			return d.IsMaildir() && (d.Removed() || d.Replaced)
 		}
 	}
 	return false
+}
+
+// isDottedFolder reports whether a path can be a Maildir++ folder, and not a hidden Maildir.
+func isDottedFolder(path string) bool {
+	return filepath.Base(path)[0] == '.' && !mailmerge.IsMaildirName(path)
 }
 
 // Within reports whether a directory returns with a path.
@@ -63,20 +68,20 @@ func (s selection) skips(d *Dir) bool {
 }
 
 func (s selection) hasFile(f *File) bool {
-	excluded := f.IsControl() || s.skips(f.Dir) || s.shallow && f.Item().Folder != s.path
-	return !excluded && s.Includes(f.Deleted) && f.Within(s.path)
+	tooDeep := s.shallow && f.Item().Folder != s.path
+	atPath := f.Within(s.path) && !tooDeep && !s.skips(f.Dir)
+	return atPath && s.Includes(f.Deleted) && !f.IsControl()
 }
 
 func (s selection) hasDir(d *Dir) bool {
-	return !s.shallow && !s.skips(d) && s.Includes(d.Deleted) && d.Within(s.path)
+	atPath := d.Within(s.path) && !s.shallow && !s.skips(d)
+	return atPath && s.Includes(d.Deleted)
 }
 
 // Selected returns the entries of the trash that the options ask for.
 func (r *Restore) Selected(t *Tree) (files []*File, dirs []*Dir) {
 	for _, f := range t.Files {
-		staysBehind := r.To.IsSet() && !f.IsMessage() && !f.HoldsMail()
-		replaced := r.NoReplaced && !f.Dir.Removed() && f.conflicts()
-		if !staysBehind && !replaced && r.selection().hasFile(f) {
+		if r.selection().hasFile(f) && !r.leavesBehind(f) {
 			files = append(files, f)
 		}
 	}
@@ -90,6 +95,17 @@ func (r *Restore) Selected(t *Tree) (files []*File, dirs []*Dir) {
 	}
 	return files, dirs
 }
+
+// leavesBehind reports whether To or NoReplaced keeps a selected file in the trash.
+func (r *Restore) leavesBehind(f *File) bool {
+	if isMail := f.IsMessage() || f.HoldsMail(); r.To.IsSet() && !isMail {
+		return true
+	}
+	return r.NoReplaced && f.wasReplaced()
+}
+
+// wasReplaced reports whether a dbox folder that was never removed has another file of this name.
+func (f *File) wasReplaced() bool { return !f.Dir.Removed() && f.conflicts() }
 
 // WasEmptied reports whether the user has deleted mail from the IMAP folder Trash.
 func (f *File) WasEmptied() bool {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"pillarbox/internal/core/sparse"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/ops/audit"
 	"pillarbox/objstore"
@@ -22,9 +23,7 @@ type Source interface {
 	PathOf(ctx context.Context, dir objstore.Ino) (string, error)
 	// MayHaveDamage reports whether health lists unreadable files, or cannot be asked.
 	MayHaveDamage(ctx context.Context) bool
-	// Read and NextData are those of mailmerge.Source. They also reach live files.
-	Read(ctx context.Context, ino objstore.Ino, off, length uint64) ([]byte, error)
-	NextData(ctx context.Context, ino objstore.Ino, off uint64) (start, length uint64, err error)
+	sparse.Reader // also reaches live files
 	// CopyXattrs copies all extended attributes except an account's key.
 	CopyXattrs(ctx context.Context, from, to objstore.Ino) error
 	// Remove deletes up to objstore.MaxTrashBatch entries permanently.

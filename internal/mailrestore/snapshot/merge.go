@@ -27,10 +27,7 @@ func (s *Snapshot) CheckEncryption(ctx context.Context, m *merge.Mount, dir stri
 
 // Merge restores the missing files of a comparison and leaves the trash alone.
 // The caller merges the dboxes between Run and Finish.
-type Merge struct {
-	plan *merge.Plan
-	home merge.HomeSettings
-}
+type Merge struct{ plan *merge.Plan }
 
 // PlanMerge changes nothing. The account must exist.
 func (c *Comparison) PlanMerge(ctx context.Context, s *merge.Sequence, opt merge.RestoreOptions) (*Merge, error) {
@@ -69,8 +66,7 @@ func (c *Comparison) PlanMerge(ctx context.Context, s *merge.Sequence, opt merge
 			s.Note(fmt.Sprintf("the folder %q is now %q", old, now))
 		}
 	}
-	home, err := p.PlanHome(ctx)
-	return &Merge{p, home}, err
+	return &Merge{p}, nil
 }
 
 // Run takes the reason for which nothing may be added, or nil. A dry run also reads the sender and subject of each message.
@@ -86,7 +82,7 @@ func (m *Merge) Finish(ctx context.Context) error {
 			return fmt.Errorf("restore the subscriptions: %w", err)
 		}
 	}
-	return m.plan.RestoreHome(ctx, m.home)
+	return m.plan.RestoreHome(ctx)
 }
 
 var errTooDeep = fmt.Errorf("%w: files at or below this path are missing or changed, and cannot return there; to read them, restore the store into a new directory with --data", unix.ENAMETOOLONG)

@@ -15,19 +15,17 @@ import (
 // A restore changes the inode, and a move by Dovecot can change the name.
 type lookalikes struct {
 	*mailmerge.Comparer
-	files    map[sizeAndTime][]*merge.File
+	files    map[mailmerge.Stamp][]*merge.File
 	copies   map[*merge.File]int
 	doubtful map[*merge.File]string // a live message that is either the file's copy or another upload
 }
 
-type sizeAndTime struct{ size, mtime int64 }
-
 func newLookalikes(c *mailmerge.Comparer) *lookalikes {
-	return &lookalikes{Comparer: c, files: map[sizeAndTime][]*merge.File{}, copies: map[*merge.File]int{}, doubtful: map[*merge.File]string{}}
+	return &lookalikes{Comparer: c, files: map[mailmerge.Stamp][]*merge.File{}, copies: map[*merge.File]int{}, doubtful: map[*merge.File]string{}}
 }
 
 func (l *lookalikes) lookFor(f *merge.File) {
-	key := sizeAndTime{int64(f.Attr.Size), f.Attr.Mtime}
+	key := mailmerge.StampOf(f.Attr)
 	l.files[key] = append(l.files[key], f)
 }
 
@@ -42,7 +40,7 @@ func mayHaveReturnedAs(f *merge.File, name string, ctime int64) bool {
 
 // originalOf returns the file whose copy a live message is, or nil. Equal files get one message each.
 func (l *lookalikes) originalOf(ctx context.Context, live *mailmerge.Live) (original *merge.File, _ error) {
-	name, files := mailmerge.Identity(filepath.Base(live.Path)), l.files[sizeAndTime{int64(live.Attr.Size), live.Attr.Mtime}]
+	name, files := mailmerge.Identity(filepath.Base(live.Path)), l.files[mailmerge.StampOf(live.Attr)]
 	if slices.ContainsFunc(files, func(f *merge.File) bool { return f.Ino == live.Attr.Ino || mailmerge.Identity(f.Name) == name }) {
 		return nil, nil
 	}

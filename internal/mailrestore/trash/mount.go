@@ -5,10 +5,10 @@ package trash
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"pillarbox/internal/host/mountpoint"
+	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -41,27 +41,18 @@ func IsOutOfReach(err error) bool {
 }
 
 // Entries lists the trash of a volume, oldest first.
-func (m *Mount) Entries(ctx context.Context, vol objstore.VolumeID) (all []objstore.TrashEntry, _ error) {
-	var after objstore.TrashID
-	for {
-		page, err := m.Source.List(ctx, vol, after)
-		if err != nil {
-			return nil, err
-		}
-		if all = append(all, page...); len(page) < objstore.MaxTrashBatch {
-			return all, nil
-		}
-		after = page[len(page)-1].TrashID
-	}
+func (m *Mount) Entries(ctx context.Context, vol objstore.VolumeID) ([]objstore.TrashEntry, error) {
+	return mailmerge.ListTrash(ctx, vol, m.Source.List)
 }
 
-func (m *Mount) remove(ctx context.Context, vol objstore.VolumeID, ids []objstore.TrashID) error {
-	for batch := range slices.Chunk(ids, objstore.MaxTrashBatch) {
-		if err := m.Source.Remove(ctx, vol, batch); err != nil {
-			return fmt.Errorf("remove entries from the trash: %w", err)
-		}
+// listed returns the IDs of Entries.
+func (m *Mount) listed(ctx context.Context, vol objstore.VolumeID) (map[objstore.TrashID]bool, error) {
+	entries, err := m.Entries(ctx, vol)
+	ids := map[objstore.TrashID]bool{}
+	for _, e := range entries {
+		ids[e.TrashID] = true
 	}
-	return nil
+	return ids, err
 }
 
 func open(path, point string, source merge.Source) (*Mount, error) {

@@ -72,13 +72,9 @@ func (r removal) purge(ctx context.Context, m *Mount) (map[objstore.TrashID]bool
 	}
 	left := map[objstore.TrashID]bool{}
 	for vol, ids := range asked {
-		entries, err := m.Entries(ctx, vol)
+		listed, err := m.listed(ctx, vol)
 		if err != nil {
 			return nil, err
-		}
-		listed := map[objstore.TrashID]bool{}
-		for _, e := range entries {
-			listed[e.TrashID] = true
 		}
 		for _, id := range ids {
 			if listed[id] {

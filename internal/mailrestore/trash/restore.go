@@ -103,14 +103,10 @@ func (r *restorer) fromTrash(ctx context.Context, t *tree) error {
 
 // stillInTrash leaves out the entries that the lock's last owner has restored.
 func (r *restorer) stillInTrash(ctx context.Context, t *tree, files []*merge.File, dirs []*merge.Dir) ([]*merge.File, []*merge.Dir, error) {
-	entries, err := r.trash.Entries(ctx, t.Volume)
-	if objstore.Gone(err) || err == nil && len(entries) == 0 { // a removed account's volume may be purged by now
+	left, err := r.trash.listed(ctx, t.Volume)
+	if objstore.Gone(err) || err == nil && len(left) == 0 { // a removed account's volume may be purged by now
 		t.Top.Finished = true // as in accountTree
 		return nil, nil, nil
-	}
-	left := map[objstore.TrashID]bool{}
-	for _, e := range entries {
-		left[e.TrashID] = true
 	}
 	dirs = slices.DeleteFunc(dirs, func(d *merge.Dir) bool {
 		return d.Volume == t.Volume && !slices.ContainsFunc(d.Entries, func(id objstore.TrashID) bool { return left[id] })

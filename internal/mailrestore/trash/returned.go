@@ -15,6 +15,7 @@ import (
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
+	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/objstore"
 )
 
@@ -246,4 +247,10 @@ func (p *origin) sourceFolders(ctx context.Context, files []*merge.File) func(li
 
 func (p *origin) maildirID(f *merge.File) messageID {
 	return messageID{p.tree.links.identity(f.Name), f.Attr.Size}
+}
+
+func sdboxGUID(ctx context.Context, f mailmerge.File) (string, error) {
+	var end strings.Builder
+	err := f.ReadRange(ctx, &end, f.Attr.Size-min(f.Attr.Size, dboxfile.MaxTrailer), f.Attr.Size)
+	return dboxfile.LastGUID(end.String()), err
 }

@@ -209,8 +209,10 @@ func (r removal) release(d *merge.Dir) {
 // commit removes the entries, those of the root volume last: they lead to the others.
 func (r removal) commit(ctx context.Context, m *Mount) error {
 	for _, vol := range slices.Backward(slices.Sorted(maps.Keys(r))) {
-		if err := m.remove(ctx, vol, r[vol]); err != nil {
-			return err
+		for batch := range slices.Chunk(r[vol], objstore.MaxTrashBatch) {
+			if err := m.Source.Remove(ctx, vol, batch); err != nil {
+				return fmt.Errorf("remove entries from the trash: %w", err)
+			}
 		}
 		delete(r, vol)
 	}

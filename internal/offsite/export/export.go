@@ -105,7 +105,7 @@ func (e *exporter) fill(ctx context.Context, top objstore.Attr, to Target, opt O
 	if err := e.entries(ctx, top.Ino, to.Dir); err != nil {
 		return err
 	}
-	if err := e.settleLeftovers(to, top); err != nil {
+	if err := e.settleLeftovers(ctx, to, top); err != nil {
 		return err
 	}
 	if opt.Closed != nil {

@@ -1,7 +1,8 @@
 package export
 
 import (
-	"crypto/sha256"
+	"cmp"
+	"context"
 	"errors"
 	"io"
 	"io/fs"
@@ -13,6 +14,7 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 )
@@ -20,12 +22,12 @@ import (
 // settleLeftovers handles what only an interrupted run has copied, because it has read another state.
 // It stays, except for messages that this run has put elsewhere, and for the parts of a dbox, whose
 // indexes describe one state. The directories that stay get the owner of top.
-func (e *exporter) settleLeftovers(to Target, top objstore.Attr) error {
+func (e *exporter) settleLeftovers(ctx context.Context, to Target, top objstore.Attr) error {
 	paths := slices.AppendSeq(slices.Collect(maps.Keys(e.earlier.dirs)), maps.Values(e.earlier.files))
 	if len(paths) == 0 || !to.isClosed() { // an open account may have new mail
 		return nil
 	}
-	moved, err := e.earlier.findMoved(to.Dir)
+	moved, err := e.earlier.findMoved(ctx, to.Dir)
 	if err != nil {
 		return err
 	}
@@ -85,54 +87,51 @@ func (e earlier) inCopiedDbox(top, path string) bool {
 	return false
 }
 
-// findMoved returns the leftover Maildir messages that have the time and contents of a copied one.
-// Names would not do, because Dovecot can rename a message in a move.
-func (e earlier) findMoved(top string) (map[string]bool, error) {
-	type sizeAndTime struct{ size, mtime int64 }
-	leftover, copied := map[sizeAndTime][]string{}, map[sizeAndTime][]string{}
+// findMoved returns the leftover Maildir messages of which this run has copied an intact one, under any name.
+func (e earlier) findMoved(ctx context.Context, top string) (map[string]bool, error) {
+	var leftover []mailmerge.Offer
+	var copied []*mailmerge.Live
+	files := &localFiles{}
 	err := filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() || !isMessage(path) {
 			return err
 		}
-		info, err := entry.Info()
-		if err != nil {
-			return err
-		}
-		group := copied
+		a, err := onmount.Lstat(path)
+		a.Ino, files.paths = objstore.Ino(len(files.paths)), append(files.paths, path)
 		if e.files[identity(path)] == path {
-			group = leftover
+			leftover = append(leftover, mailmerge.Offer{File: mailmerge.File{From: files, Name: entry.Name(), Attr: a}})
+		} else {
+			copied = append(copied, &mailmerge.Live{Path: path, Attr: a})
 		}
-		key := sizeAndTime{info.Size(), info.ModTime().UnixNano()}
-		group[key] = append(group[key], path)
-		return nil
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
+	inventory := mailmerge.NewInventory(mailmerge.NewComparer(files, files), top, nil, copied)
+	inventory.AnyCopy = true
+	findings, err := inventory.FindAll(ctx, leftover)
 	moved := map[string]bool{}
-	for key, paths := range leftover {
-		has := map[[sha256.Size]byte]bool{}
-		for i, path := range slices.Concat(copied[key], paths) {
-			sum, err := digest(path)
-			if err != nil {
-				return nil, err
-			}
-			if i < len(copied[key]) {
-				has[sum] = true
-			} else {
-				moved[path] = has[sum]
-			}
-		}
+	for i, found := range findings {
+		moved[files.paths[leftover[i].Attr.Ino]], err = found.IsIntact(), cmp.Or(err, found.Err, found.Doubt)
 	}
-	return moved, nil
+	return moved, err
 }
 
-func digest(path string) ([sha256.Size]byte, error) {
-	f, err := os.Open(path)
+// localFiles has paths in any file system, and numbers them by their index. It implements the part of
+// mailmerge.Source that a Comparer uses.
+type localFiles struct {
+	mailmerge.Source
+	paths []string
+}
+
+func (*localFiles) Prefetch(context.Context, []objstore.Ino) error { return nil }
+
+func (l *localFiles) Read(_ context.Context, ino objstore.Ino, off, length uint64) ([]byte, error) {
+	f, err := os.Open(l.paths[ino])
 	if err != nil {
-		return [sha256.Size]byte{}, err
+		return nil, err
 	}
-	h := sha256.New()
-	_, err = io.Copy(h, f)
-	return [sha256.Size]byte(h.Sum(nil)), errors.Join(err, f.Close())
+	data, err := io.ReadAll(io.NewSectionReader(f, int64(off), int64(length)))
+	return data, errors.Join(err, f.Close())
 }

@@ -10,6 +10,8 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/mutable"
 	"pillarbox/internal/mailrestore/lockfile"
+	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
 )
@@ -64,11 +66,11 @@ func (e earlier) reuse(path string, a objstore.Attr) (bool, error) {
 		return false, nil
 	}
 	delete(e.files, identity(path))
-	st, err := os.Lstat(old)
+	copied, err := onmount.Lstat(old)
 	switch {
 	case err != nil:
 		return false, err
-	case !a.IsRegular() || !st.Mode().IsRegular() || uint64(st.Size()) != a.Size || st.ModTime().UnixNano() != a.Mtime:
+	case !a.IsRegular() || !copied.IsRegular() || !mailmerge.LooksAlike(copied, a):
 		return false, os.Remove(old)
 	case old != path:
 		return true, errors.Join(os.Rename(old, path), durable.SyncDir(filepath.Dir(old)))

@@ -30,7 +30,7 @@ func (a *account) hasMessage(ctx context.Context, n *node) (has bool, err error)
 	if err != nil {
 		return false, err
 	}
-	has = found.Copy != nil && found.State == mailmerge.Intact
+	has = found.IsIntact()
 	for _, damaged := range found.Unreadable {
 		if !inTrash(damaged) && mailmerge.LooksAlike(damaged.Attr, n.attr) {
 			if err := a.replaceMessage(ctx, n, damaged); err != nil {

@@ -54,16 +54,10 @@ func newFindings() *findings {
 	return &findings{report: Report{Delivered: []string{}, Saved: []string{}, Held: []string{}, Failed: []string{}}, locked: map[string]bool{}}
 }
 
-func (f *findings) note(list *[]string, entry string) {
+func (f *findings) note[T any](list *[]T, entry T) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	*list = append(*list, entry)
-}
-
-func (f *findings) noteImport(box Mailbox) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.report.Imports = append(f.report.Imports, box)
 }
 
 func (f *findings) fail(subject string, err error, locked bool) {

@@ -71,14 +71,9 @@ func (s Store) file(n *node) mailmerge.File {
 	return mailmerge.File{From: s.source(), Name: n.name, Attr: n.attr}
 }
 
-// trash returns the trash entries of a volume.
-func (s Store) trash(ctx context.Context, vol objstore.VolumeID) (all []objstore.TrashEntry, _ error) {
-	for after := (objstore.TrashID{}); ; after = all[len(all)-1].TrashID {
-		page, err := s.Client.Trash(ctx, vol, after)
-		if all = append(all, page...); err != nil || len(page) < objstore.MaxTrashBatch {
-			return all, err
-		}
-	}
+// trash returns the readable trash entries of a volume, also after an error.
+func (s Store) trash(ctx context.Context, vol objstore.VolumeID) ([]objstore.TrashEntry, error) {
+	return mailmerge.ListTrash(ctx, vol, s.Client.Trash)
 }
 
 // node is a name in the former primary.

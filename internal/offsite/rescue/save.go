@@ -64,7 +64,7 @@ func (a *account) saveInto(ctx context.Context, dir *node, files []*node, set sa
 		}
 	}
 	for box, format := range changed {
-		a.noteImport(Mailbox{format, a.moved(box, dir).path()})
+		a.note(&a.report.Imports, Mailbox{format, a.moved(box, dir).path()})
 	}
 	if !complete || len(changed) == 0 || a.opt.DryRun {
 		return nil
