@@ -107,14 +107,10 @@ func (f *newFile) Finish(ctx context.Context) error {
 }
 
 func (f *newFile) Link(ctx context.Context) error {
-	link := func(ctx context.Context) error {
+	return f.dir.WhileHeld(ctx, func(ctx context.Context) error {
 		_, err := f.dir.FS.Link(ctx, objstore.Link{Ino: f.h.Ino(), Parent: f.dir.ino, Name: f.name})
 		return portable(err)
-	}
-	if f.dir.lock != nil {
-		return f.dir.lock.WhileHeld(ctx, link)
-	}
-	return link(ctx)
+	})
 }
 
 func (f *newFile) LinkUnsynced(ctx context.Context) error { return f.Link(ctx) }

@@ -26,41 +26,32 @@ func (t Target) WithLock(ctx context.Context, file string, fn func() error) erro
 	return lockfile.With(ctx, lockDir{t.FS, path.Dir(file), a}, path.Base(file), fn)
 }
 
-// AccountLock is the held lock of an account.
-type AccountLock struct {
-	dir  lockDir
-	file *lockFile
-}
-
-// LockAccount is lockfile.TakeAccount without a mount.
-func (t Target) LockAccount(ctx context.Context, account string, top objstore.Ino, waiting func(account string)) (*AccountLock, error) {
+// WithAccountLock is lockfile.WithAccount without a mount. The target of fn gives files their names only while the lock is held.
+func (t Target) WithAccountLock(ctx context.Context, account string, top objstore.Ino, waiting func(account string), fn func(locked Target) error) error {
 	dir := lockDir{t.FS, account, objstore.Attr{Ino: top}}
 	f, err := lockfile.TakeAccount(ctx, dir, waiting)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return &AccountLock{dir, f.(*lockFile)}, nil
+	t.account, t.lock = account, f.(*lockFile)
+	err = fn(t)
+	remove := func(ctx context.Context) error { return dir.Remove(ctx, lockfile.AccountName, f.Ino()) }
+	return errors.Join(err, t.WhileHeld(context.WithoutCancel(ctx), remove), f.Close()) // the file of a lost lock may have a new owner
 }
 
-// Target returns a target that gives files their names only while the lock is held.
-func (l *AccountLock) Target() Target { return Target{l.dir.fs, l} }
-
-// WhileHeld calls change with a context that makes it fail if the lock ends first.
-func (l *AccountLock) WhileHeld(ctx context.Context, change func(context.Context) error) error {
-	ctx, err := l.file.Pin(ctx)
+// WhileHeld calls change with a context that makes it fail if the account's lock ends first. A target without one just calls it.
+func (t Target) WhileHeld(ctx context.Context, change func(context.Context) error) error {
+	if t.lock == nil {
+		return change(ctx)
+	}
+	ctx, err := t.lock.Pin(ctx)
 	if err == nil {
 		err = change(ctx)
 	}
 	if errors.Is(err, objstore.Fenced) {
-		return lockfile.Lost(l.dir.path, err)
+		return lockfile.Lost(t.account, err)
 	}
 	return err
-}
-
-// Release keeps the file of a lost lock, because it may have a new owner.
-func (l *AccountLock) Release(ctx context.Context) error {
-	remove := func(ctx context.Context) error { return l.dir.Remove(ctx, lockfile.AccountName, l.file.Ino()) }
-	return errors.Join(l.WhileHeld(context.WithoutCancel(ctx), remove), l.file.Close())
 }
 
 // lockDir implements lockfile.Dir.

@@ -11,6 +11,7 @@ import (
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/lostgroup"
+	"pillarbox/objstore/quota"
 )
 
 // Source implements mailmerge.Source.
@@ -82,6 +83,17 @@ func (s Source) CopyXattrs(ctx context.Context, from objstore.Ino, to mailmerge.
 // Encrypted implements mailmerge.Source.
 func (s Source) Encrypted(ctx context.Context, vol objstore.VolumeID) (bool, error) {
 	return s.FS.Encrypted(ctx, vol)
+}
+
+// Quota returns the limit that is set on an account or a domain, or zero.
+func (s Source) Quota(ctx context.Context, dir objstore.Ino) (quota.Amount, error) {
+	value, err := s.FS.GetXattr(ctx, dir, quota.Attr)
+	if errors.Is(err, objstore.NoAttr) {
+		return quota.Amount{}, nil
+	} else if err != nil {
+		return quota.Amount{}, fmt.Errorf("read the earlier quota: %w", err)
+	}
+	return quota.Decode(value)
 }
 
 // Owner reads the identity of an account. The map is that of the same store.

@@ -16,8 +16,9 @@ import (
 
 // Target implements mailmerge.Target.
 type Target struct {
-	FS   *cachefs.FS
-	lock *AccountLock // if set, messages are linked only while it is held
+	FS      *cachefs.FS
+	account string // see WithAccountLock
+	lock    *lockFile
 }
 
 // Root implements mailmerge.Target.

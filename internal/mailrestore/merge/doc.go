@@ -4,4 +4,7 @@
 // Restore.NewPlan decides where each file goes, and changes nothing. Plan.Run checks the plan, applies it in
 // batches through a Store, and has Dovecot confirm the mail. Package mailmerge has the rules for
 // single folders and messages.
+//
+// Three types hold the state. A Sequence lasts for a command, and also runs the Steps that need no Plan.
+// A Restore has the options and the result for one path. A Plan has the jobs for one account.
 package merge

@@ -2,12 +2,9 @@ package snapshot
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
-	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
@@ -29,12 +26,4 @@ func (o origin) WasSubscribed(ctx context.Context, p *merge.Plan, _ *merge.Dir, 
 	return o.subscriptions[path].Has(name), err
 }
 
-func (o origin) Quota(ctx context.Context) (quota.Amount, error) {
-	value, err := o.FS.GetXattr(ctx, o.Top, quota.Attr)
-	if errors.Is(err, objstore.NoAttr) {
-		return quota.Amount{}, nil
-	} else if err != nil {
-		return quota.Amount{}, fmt.Errorf("read the earlier quota: %w", err)
-	}
-	return quota.Decode(value)
-}
+func (o origin) Quota(ctx context.Context) (quota.Amount, error) { return o.Source.Quota(ctx, o.Top) }

@@ -2,9 +2,9 @@ package export
 
 import (
 	"context"
-	"errors"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/mailrestore/direct"
 	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/internal/ops/adminapi"
 	"pillarbox/objstore"
@@ -20,14 +20,8 @@ func IsLostAccount(dir string) bool {
 
 // copyQuota gives an account on a mount the quota of top.
 func copyQuota(ctx context.Context, from *cachefs.FS, top objstore.Ino, dir string) error {
-	value, err := from.GetXattr(ctx, top, quota.Attr)
-	if errors.Is(err, objstore.NoAttr) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	limit, err := quota.Decode(value)
-	if err != nil {
+	limit, err := direct.Source{FS: from}.Quota(ctx, top)
+	if err != nil || limit == (quota.Amount{}) {
 		return err
 	}
 	files, err := adminapi.GroupByMount([]string{dir})

@@ -10,20 +10,18 @@ import (
 	"pillarbox/objstore/lostgroup"
 )
 
-// lockTarget creates the target if necessary, and waits for its lock.
-func (a *account) lockTarget(ctx context.Context) (*direct.AccountLock, error) {
+// whileLocked creates the target if necessary, and calls fn while it holds its lock.
+func (a *account) whileLocked(ctx context.Context, fn func(locked direct.Target) error) error {
 	dir, err := a.resolve(ctx, a.target, true)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	lock, err := a.to.target().LockAccount(ctx, a.target.path(), dir, a.opt.Waiting)
-	if err != nil {
-		return nil, err
-	}
-	if err := a.checkFinished(ctx, dir); err != nil {
-		return nil, errors.Join(err, lock.Release(ctx))
-	}
-	return lock, nil
+	return a.to.target().WithAccountLock(ctx, a.target.path(), dir, a.opt.Waiting, func(locked direct.Target) error {
+		if err := a.checkFinished(ctx, dir); err != nil {
+			return err
+		}
+		return fn(locked)
+	})
 }
 
 var errUnfinished = errors.New("an unfinished restore keeps the account closed; repeat that command first")
@@ -52,9 +50,5 @@ func (a *account) awaitRestore(ctx context.Context, dir objstore.Ino) error {
 	if err := a.checkFinished(ctx, dir); a.opt.DryRun || !errors.Is(err, errUnfinished) {
 		return err
 	}
-	lock, err := a.lockTarget(ctx)
-	if err != nil {
-		return err
-	}
-	return lock.Release(ctx)
+	return a.whileLocked(ctx, func(direct.Target) error { return nil })
 }

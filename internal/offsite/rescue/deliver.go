@@ -15,22 +15,22 @@ import (
 
 // deliverMissing delivers and settles the missing messages.
 func (a *account) deliverMissing(ctx context.Context) error {
-	var lock *direct.AccountLock
-	err := a.prepareTarget(ctx)
+	began, err := false, a.prepareTarget(ctx)
 	if err == nil && a.opt.DryRun {
-		return a.deliverAll(ctx, a.to.target(), a.missing)
+		a.deliverAll(ctx, a.to.target(), a.missing)
 	} else if err == nil {
-		lock, err = a.lockTarget(ctx)
+		err = a.whileLocked(ctx, func(locked direct.Target) error {
+			began = true
+			a.deliverAll(ctx, locked, a.stillMissing(ctx))
+			return nil
+		})
 	}
-	if err != nil {
+	if err != nil && began { // the lock was lost
+		a.fail(a.target.path(), err, false)
+	} else if err != nil {
 		a.settleAll(a.missing, err)
-		return context.Cause(ctx)
 	}
-	err = a.deliverAll(ctx, lock.Target(), a.stillMissing(ctx))
-	if lost := lock.Release(ctx); lost != nil {
-		a.fail(a.target.path(), lost, false)
-	}
-	return err
+	return context.Cause(ctx)
 }
 
 // stillMissing settles the messages that another command has added before the lock was taken.
@@ -47,7 +47,7 @@ func (a *account) stillMissing(ctx context.Context) (missing []*node) {
 }
 
 // deliverAll leaves a message to saveFiles if the planner finds no place for it.
-func (a *account) deliverAll(ctx context.Context, to direct.Target, messages []*node) error {
+func (a *account) deliverAll(ctx context.Context, to direct.Target, messages []*node) {
 	type entry struct {
 		dir  objstore.Ino
 		name string
@@ -81,7 +81,6 @@ func (a *account) deliverAll(ctx context.Context, to direct.Target, messages []*
 	default:
 		a.settleAll(rest, err)
 	}
-	return context.Cause(ctx)
 }
 
 // record notes the outcome of a message.

@@ -2,7 +2,6 @@ package rescue
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	"pillarbox/cachefs"
 	"pillarbox/internal/core/simsync"
+	"pillarbox/internal/mailrestore/direct"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/objstore"
 	"pillarbox/objstore/lostgroup"
@@ -239,11 +239,8 @@ func (a *account) claimTarget(ctx context.Context) error {
 	if there, err := a.to.GetAttr(ctx, top.Ino); err != nil || !lostgroup.Closed(there) {
 		return err
 	}
-	lock, err := a.lockTarget(ctx) // a restore that has the lock relies on the account staying closed
-	if err != nil {
-		return err
-	}
-	return errors.Join(lock.WhileHeld(ctx, a.openLost), lock.Release(ctx))
+	// A restore that has the lock relies on the account staying closed.
+	return a.whileLocked(ctx, func(locked direct.Target) error { return locked.WhileHeld(ctx, a.openLost) })
 }
 
 // openLost gives the target its former owner and mode, unless a restore has opened it.

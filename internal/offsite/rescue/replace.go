@@ -13,7 +13,8 @@ import (
 )
 
 // replaceMessage puts a copy of src under each name of a damaged Maildir message. A hold forbids
-// a write to the file itself. The names stay, and with them the UIDs and flags.
+// a write to the file itself. The names stay, and with them the UIDs and flags, because
+// the text is the same. A restore instead assigns a new UID: it also replaces texts that Dovecot may have cached.
 func (a *account) replaceMessage(ctx context.Context, src *node, damaged *mailmerge.Live) error {
 	if err := a.prepareTarget(ctx); err != nil {
 		return err
