@@ -82,8 +82,6 @@ func (s *Storage) list(ctx context.Context) (names []string, _ error) {
 
 func isLiveName(name string) bool { return maildir.IsMdboxFile(maildir.MdboxStorage, name) }
 
-func isRegular(a objstore.Attr) bool { return a.Mode&objstore.ModeType == objstore.ModeRegular }
-
 func (v *Survey) addEntry(ctx context.Context, name string) error {
 	a, err := v.Mount.Target.Stat(ctx, filepath.Join(v.Path, name))
 	if err != nil || a == nil {
@@ -92,7 +90,7 @@ func (v *Survey) addEntry(ctx context.Context, name string) error {
 	id, _ := idOf(name)
 	if !isLiveName(name) {
 		return v.addRemains(ctx, &file{id: id, name: name, attr: *a})
-	} else if !isRegular(*a) {
+	} else if !a.IsRegular() {
 		return errors.New("it is not a regular file; remove it, and repeat the command")
 	}
 	if was := v.Earlier[name]; was.Ino == a.Ino && was.Ctime == a.Ctime && mailmerge.LooksAlike(was, *a) && v.placesFit(id, a.Size) {
@@ -113,7 +111,7 @@ func (v *Survey) placesFit(id uint32, size uint64) bool {
 func (v *Survey) addRemains(ctx context.Context, f *file) error {
 	was, known := v.Earlier[f.name]
 	isOld := known && !isLiveName(f.name) && mailmerge.LooksAlike(was, f.attr)
-	if isOld || !isRegular(f.attr) {
+	if isOld || !f.attr.IsRegular() {
 		return nil
 	}
 	return v.scan(ctx, f)

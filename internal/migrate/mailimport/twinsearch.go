@@ -151,7 +151,7 @@ func (s *twinSearch) index(ctx context.Context, to mailmerge.Target, others []*m
 		} else if attr == nil {
 			return fs.ErrNotExist
 		}
-		if l.Attr = *attr; attr.Mode&objstore.ModeType == objstore.ModeRegular {
+		if l.Attr = *attr; attr.IsRegular() {
 			for _, c := range []clue{{date: secondsOf(attr.Mtime)}, {name: uniqueName(l.Path)}, {size: int64(attr.Size)}} {
 				s.unread[c] = append(s.unread[c], l)
 			}
