@@ -98,6 +98,9 @@ func (m *Mounted) reopenFiles() error {
 		if rec.IsTracked() {
 			r.guard.Track(&t.m[rec.Handle].File, rec.Thread())
 		}
+		if r.followsMapLog(rec) {
+			r.mapLogs.Inherit(rec.Thread(), &t.m[rec.Handle].File)
+		}
 		if rec.Has(journal.MapLocked) {
 			r.guard.InheritMapLock(rec.Thread(), &t.m[rec.Handle].File)
 		}

@@ -28,6 +28,7 @@ type raw struct {
 
 	callers  caller.Processes
 	guard    *fence.Guard
+	mapLogs  *fence.MapLogs // used on a single node
 	cache    *kernelcache.Cache
 	events   *inotify.Replayer
 	restarts *restart.Table

@@ -45,8 +45,8 @@
 // bars a Dovecot process from the account, and kills it if it is a session. Other programs only
 // receive the error. A refused read, sync, lock or stat kicks too.
 //
-// After an interrupted copy, Dovecot must rebuild an mdbox (maplock.go). Deliveries then write new
-// files (rebuilds.go).
+// After an interrupted copy, Dovecot must rebuild an mdbox (maplock.go, and maplogs.go on a single node).
+// In a cluster, deliveries then write new files (rebuilds.go).
 //
 // # Reports of losses
 //

@@ -73,16 +73,22 @@ func (t *mapLocks) released(log *File) {
 // MapLocked follows the grant of a write lock on the log of an mdbox's map. After an error the
 // caller must release the lock.
 func (g *Guard) MapLocked(ctx context.Context, thread uint32, log *File) error {
-	a, err := g.fs.GetAttr(ctx, log.Ino())
-	if err == nil && a.Mode&copyMark != 0 {
-		if err = g.demandRebuild(ctx, log); err == nil {
-			a, err = g.setCopyMark(ctx, log, false)
-		}
-	}
+	a, err := g.redeemCopyMark(ctx, log)
 	if err == nil {
 		g.maps.add(thread, mapLock{log, a.Size})
 	}
 	return err
+}
+
+// redeemCopyMark replaces a mark by an unfinished record. No other process may have the log's lock.
+func (g *Guard) redeemCopyMark(ctx context.Context, log *File) (objstore.Attr, error) {
+	a, err := g.fs.GetAttr(ctx, log.Ino())
+	if err != nil || a.Mode&copyMark == 0 {
+		return a, err
+	} else if err := g.demandRebuild(ctx, log); err != nil {
+		return a, err
+	}
+	return g.setCopyMark(ctx, log, false)
 }
 
 // InheritMapLock is MapLocked for a lock that the previous worker has granted.

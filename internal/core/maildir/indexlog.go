@@ -18,14 +18,18 @@ type IndexRecord struct {
 const indexRecordHead = 8
 
 // IndexRecords yields the complete records of a transaction log. The log's header states its own length.
-// Each record begins with its length in words, as four groups of seven bits, and its type.
 func IndexRecords(log []byte) iter.Seq[IndexRecord] {
+	if len(log) < 4 {
+		return recordsFrom(nil, 0)
+	}
+	return recordsFrom(log, int(binary.NativeEndian.Uint16(log[2:])))
+}
+
+// recordsFrom reads records. Each begins with its length in words, as four groups of seven bits, and its type.
+func recordsFrom(log []byte, start int) iter.Seq[IndexRecord] {
 	const typeMask = 0x0fffffff
 	return func(yield func(IndexRecord) bool) {
-		if len(log) < 4 {
-			return
-		}
-		for at := int(binary.NativeEndian.Uint16(log[2:])); at+indexRecordHead <= len(log); {
+		for at := start; at+indexRecordHead <= len(log); {
 			words := 0
 			for _, b := range log[at : at+4] {
 				words = words<<7 | int(b&0x7f)
@@ -39,10 +43,22 @@ func IndexRecords(log []byte) iter.Seq[IndexRecord] {
 	}
 }
 
+// AddsMessage reports whether some data begins with records of a transaction log, and one of them adds a message.
+func AddsMessage(data []byte) bool {
+	for r := range recordsFrom(data, 0) {
+		if r.Type == IndexAppend {
+			return true
+		}
+	}
+	return false
+}
+
 // The parts of the index format of Dovecot 2.3 and 2.4 that this package's users write.
 const (
 	// IndexLogVersion is the first byte of a transaction log.
 	IndexLogVersion = 1
+	// IndexAppend is the type of a record that adds messages.
+	IndexAppend = 0x2
 	// HeaderUpdate is the type of a record that changes the index's header.
 	HeaderUpdate = 0x20
 	// External marks a type whose change needs no sync with the mail.

@@ -22,7 +22,7 @@ const (
 	logHeaderSize            = 24 // at least
 	nextUIDOffset            = 28 // in the header of the index
 
-	typeAppend, typeHeaderUpdate, typeBoundary = 0x2, maildir.HeaderUpdate, 0x80000
+	typeAppend, typeHeaderUpdate, typeBoundary = maildir.IndexAppend, maildir.HeaderUpdate, 0x80000
 )
 
 // errNeedsDovecot means that only doveadm can finish a folder.
