@@ -28,13 +28,13 @@ type sourceCase struct {
 
 type sourceOutcome struct{ want, refusal string }
 
-// sourceScript defines 'folder DIR...', 'put FILE TEXT', a delivery's name, and 'descend', which enters a path that is too long.
+// sourceScript defines 'folder DIR...', 'put FILE TEXT', two names of deliveries, and 'descend', which enters a path that is too long.
 // Each home begins with an empty inbox.
 const sourceScript = `umask 077; cd "$0"
 folder() { for f; do mkdir -p "$f/cur" "$f/new" "$f/tmp"; done; }
 put() { echo "$2" >"$1"; }
 descend() { n=$(printf %0200d 0); for i in $(seq 25); do mkdir $n; cd -P $n; done; }
-id=1700000000.mx
+id=1700000000.mx precise=1700000000.M1P2.mx
 `
 
 var sourceCases = map[string]sourceCase{
@@ -126,6 +126,27 @@ var sourceCases = map[string]sourceCase{
 	},
 	"ransomed": {
 		before: "put cur/1:2,S a", loss: "put tmp/x bad; mv tmp/x cur/1:2,S; mv cur/1:2,S cur/1:2,S.locked", want: "cur/1_restored:2,S=a", only: "trash backup",
+	},
+	"ransomed-in-new": {
+		before: "put new/$precise,S=2,W=3 a", loss: "put new/$precise,S=2,W=3.locked bad; rm new/*=3", want: "new/1700000000.M1P2.mx_restored,S=2,W=3=a", only: "trash backup",
+	},
+	"ransomed-in-new-and-moved": {
+		before: "folder .A; put new/$precise a", loss: "put .A/cur/$precise.id7.locked:2,S bad; rm new/*", want: ".A/cur/1700000000.M1P2.mx_restored:2,S=a", only: "trash backup",
+	},
+	"extended-name": {before: "put new/$precise a", loss: "cp new/$precise new/$precise.bak; rm new/*.mx", want: "new/1700000000.M1P2.mx.bak=a", only: "backup"},
+	// The names do not prove that these are bad copies, so they stay.
+	"name-of-another-host": {
+		before: "put new/$id a", loss: "put new/$id.org b; rm new/$id", want: "new/1700000000.mx.org=b new/1700000000.mx=a",
+	},
+	"replaced-and-moved-under-another-name": {
+		before: "folder .A; put cur/$id:2, a", loss: "put tmp/x b; mv tmp/x cur/$id:2,; mv cur/$id:2, .A/cur/9:2,", want: ".A/cur/9:2,=b cur/1700000000.mx:2,=a", only: "trash backup",
+	},
+	"replaced-and-moved-with-a-plain-name": {
+		before: "folder .A; put cur/1:2, a", loss: "put tmp/x b; mv tmp/x cur/1:2,; mv cur/1:2, .A/cur", want: ".A/cur/1:2,=b cur/1:2,=a", only: "trash backup",
+	},
+	"replaced-and-deleted": {
+		before: "folder .Trash; put cur/$id:2, a", loss: "put tmp/x b; mv tmp/x cur/$id:2,; mv cur/$id:2, .Trash/cur",
+		want: ".Trash/cur/1700000000.mx:2,=b cur/1700000000.mx:2,=a", only: "trash backup",
 	},
 	"suffix": {
 		before: "folder .A; put .A/dovecot-keywords '2 Tax'; put .A/cur/1:2,S.locked a", loss: "rm -r .A; folder .A; put .A/dovecot-keywords '2 Junk'",

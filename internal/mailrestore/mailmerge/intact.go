@@ -104,6 +104,7 @@ type Finding struct {
 	State State // of Copy
 
 	Changed, Unreadable []*Live // the message's bad copies
+	Others              []*Live // have its name and another text, and may be other mail
 
 	InTrash bool  // the IMAP folder Trash has a copy that does not count
 	Doubt   error // why it is unknown whether the target has the message under another name

@@ -132,12 +132,17 @@ func NewInventory(c *Comparer, account string, offers []Offer, live []*Live) *In
 			l.expected = inv.places[place{l.Folder(), name}]
 			inv.byName[name], inv.byStamp[StampOf(l.Attr)] = append(inv.byName[name], l), append(inv.byStamp[StampOf(l.Attr)], l)
 			inv.byInode[l.Attr.Ino] = append(inv.byInode[l.Attr.Ino], l)
+			for _, stem := range stems(name) {
+				if inv.offered[stem] && !inv.offered[name] {
+					inv.byName[stem] = append(inv.byName[stem], l)
+				}
+			}
 		}
 	}
 	return inv
 }
 
-// Named returns the live messages that have a name, in any folder.
+// Named returns the live messages that have a name, also with an extension, in any folder.
 func (inv *Inventory) Named(name string) []*Live { return inv.byName[nameKey(name)] }
 
 // isSame reports whether a file in another folder is the offered message, whatever text it has now.
@@ -147,7 +152,7 @@ func (o Offer) isSame(l *Live) bool {
 	if l.Attr.Ino == o.Attr.Ino {
 		return sameName || l.Attr.Atime == o.Attr.Atime || LooksAlike(l.Attr, o.Attr)
 	}
-	return sameName && deliveryName.MatchString(o.Name)
+	return sameName && deliveryName.MatchString(o.Name) || slices.Contains(stems(path.Base(l.Path)), nameKey(o.Name))
 }
 
 // candidates returns the live messages that may be an offered one: in its folder, moved, and moved under another name.
@@ -155,7 +160,7 @@ func (inv *Inventory) candidates(o Offer) (own, moved, renamed []*Live) {
 	spare := func(l *Live) bool { return inv.AnyCopy || !l.expected && !l.taken }
 	named := inv.Named(o.Name)
 	for _, l := range named {
-		if l.Folder() == o.Folder || inv.AnyCopy {
+		if extended := nameKey(path.Base(l.Path)) != nameKey(o.Name); !extended && (l.Folder() == o.Folder || inv.AnyCopy) {
 			own = append(own, l)
 		} else if spare(l) && (l.Attr.Size == o.Attr.Size || o.isSame(l)) {
 			moved = append(moved, l)
@@ -253,6 +258,8 @@ func (inv *Inventory) find(ctx context.Context, o Offer) (Finding, error) {
 		case !inTrash && o.isSame(l) && f.Bad() == nil && (s == Changed || s == Unreadable):
 			f.add(l, s)
 			l.taken = true
+		case s == Changed:
+			f.Others = append(f.Others, l)
 		}
 	}
 	if deleted != nil {

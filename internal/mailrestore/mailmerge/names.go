@@ -3,7 +3,9 @@ package mailmerge
 import (
 	"context"
 	"fmt"
+	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +16,7 @@ import (
 
 var (
 	deliveryName = regexp.MustCompile(`^\d{9,}\.[^,]*`)
+	preciseName  = regexp.MustCompile(`^\d{9,}\.[^.]*M\d+[^.]*\.[^.]`) // a delivery's, with its microsecond and its host
 	sizeField    = regexp.MustCompile(`,[SW]=\d+`)
 	restoreMark  = regexp.MustCompile(`_restored\d+`)
 )
@@ -48,6 +51,16 @@ func Identity(name string) string { return restoreMark.ReplaceAllString(maildir.
 
 // nameKey is Identity without the sizes, which Dovecot corrects in the name of an overwritten message.
 func nameKey(name string) string { return sizeField.ReplaceAllString(Identity(name), "") }
+
+// stems returns the nameKeys of the messages to whose names a program may have added extensions such as .locked.
+// Without flags, those become a part of the unique name. Only a preciseName begins the name of no other message.
+func stems(name string) (keys []string) {
+	for key := nameKey(name); ; keys = append(keys, key) {
+		if key = strings.TrimSuffix(key, path.Ext(key)); !preciseName.MatchString(key) {
+			return keys
+		}
+	}
+}
 
 // MayBeUploads reports whether two files with equal time and contents look like separate uploads of one message,
 // as a migration makes for each label. Those have a past time in whole seconds, and the same size fields
@@ -104,6 +117,8 @@ func (r Replacements) Add(name string, a objstore.Attr) {
 
 // Has reports whether a file is a bad copy that was replaced.
 func (r Replacements) Has(f File) bool {
-	a, found := r[sizeField.ReplaceAllString(ReplacementName(&Live{Attr: f.Attr}, f.Name), "")]
-	return found && !LooksAlike(a, f.Attr)
+	return slices.ContainsFunc(append(stems(f.Name), nameKey(f.Name)), func(key string) bool {
+		a, found := r[ReplacementName(&Live{Attr: f.Attr}, key)]
+		return found && !LooksAlike(a, f.Attr)
+	})
 }

@@ -77,7 +77,7 @@ func (p *origin) Present(ctx context.Context, of *merge.Plan, files []*merge.Fil
 		} else if f.IsMessage() {
 			id = p.maildirID(f)
 		} else if f.IsSdboxMessage() && !p.To.IsSet() {
-			id.name, returned[f] = sdboxGUID(ctx, f.Offer())
+			id.name, returned[f] = SdboxGUID(ctx, f.Offer())
 		}
 		if id.name == "" || returned[f] != nil {
 			continue
@@ -187,7 +187,7 @@ func (p *origin) liveCopies(ctx context.Context, files []*merge.File, renamed *l
 				id = p.maildirID(original)
 			}
 		case oldestSdbox != nil && mayFollow(oldestSdbox, m.Attr.Ctime):
-			id.name, err = sdboxGUID(ctx, mailmerge.File{From: p.Contents, Attr: m.Attr})
+			id.name, err = SdboxGUID(ctx, mailmerge.File{From: p.Contents, Attr: m.Attr})
 		}
 		if err != nil && !objstore.Gone(err) {
 			return nil, err
@@ -199,7 +199,7 @@ func (p *origin) liveCopies(ctx context.Context, files []*merge.File, renamed *l
 }
 
 // findBadCopies finds the messages that were replaced by a file of their name, which may have moved since.
-// It takes those files out of the listing, because they stand for no message.
+// It takes those files out of the listing, because they stand for no message, and likewise a namesake with another text.
 func (p *origin) findBadCopies(ctx context.Context, files []*merge.File, listing *mailmerge.Listing) error {
 	inventory, bad := mailmerge.NewInventory(p.Comparer, p.Account, merge.OffersOf(files), listing.Messages), map[*mailmerge.Live]bool{}
 	files = slices.DeleteFunc(slices.Clone(files), func(f *merge.File) bool {
@@ -209,14 +209,20 @@ func (p *origin) findBadCopies(ctx context.Context, files []*merge.File, listing
 	if err != nil {
 		return err
 	}
+	intact, differs := map[*mailmerge.Live]bool{}, map[*mailmerge.Live]bool{}
 	for i, f := range files {
-		if found := findings[i]; found.Err != nil {
+		found := findings[i]
+		if found.Err != nil {
 			f.CompareErr = found.Err
 		} else if f.Bad = found.Bad(); f.Bad != nil {
 			bad[f.Bad] = true
 		}
+		intact[found.Copy] = true
+		for _, l := range found.Others {
+			differs[l] = true
+		}
 	}
-	listing.Messages = slices.DeleteFunc(listing.Messages, func(l *mailmerge.Live) bool { return bad[l] })
+	listing.Messages = slices.DeleteFunc(listing.Messages, func(l *mailmerge.Live) bool { return bad[l] || differs[l] && !intact[l] })
 	return nil
 }
 
@@ -249,7 +255,8 @@ func (p *origin) maildirID(f *merge.File) messageID {
 	return messageID{p.tree.links.identity(f.Name), f.Attr.Size}
 }
 
-func sdboxGUID(ctx context.Context, f mailmerge.File) (string, error) {
+// SdboxGUID returns "" for a file without metadata.
+func SdboxGUID(ctx context.Context, f mailmerge.File) (string, error) {
 	var end strings.Builder
 	err := f.ReadRange(ctx, &end, f.Attr.Size-min(f.Attr.Size, dboxfile.MaxTrailer), f.Attr.Size)
 	return dboxfile.LastGUID(end.String()), err
