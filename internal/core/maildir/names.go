@@ -16,6 +16,8 @@ const (
 	ACLFile               = "dovecot-acl"
 	ACLListFile           = "dovecot-acl-list" // a cache of the shared folders, which Dovecot rebuilds
 	IndexLogFile          = "dovecot.index.log"
+	IndexCacheFile        = "dovecot.index.cache"
+	MapIndexFile          = "dovecot.map.index"
 	MapLogFile            = "dovecot.map.index.log" // the log of mdbox's index of all messages
 	DboxAltLink           = "dbox-alt-root"         // a symbolic link to the alternative storage
 )
@@ -81,8 +83,8 @@ var (
 
 	// LargeMetadata lists the indexes and UID lists that grow with the number of messages or folders.
 	LargeMetadata = slices.Concat(XapianTables, []string{
-		UIDListFile, "dovecot.index", "dovecot.index.cache", IndexLogFile, "dovecot.index.log.2", "dovecot.index.thread",
-		"dovecot.list.index", "dovecot.list.index.log", "dovecot.map.index", MapLogFile, "dovecot.map.index.log.2",
+		UIDListFile, "dovecot.index", IndexCacheFile, IndexLogFile, "dovecot.index.log.2", "dovecot.index.thread",
+		"dovecot.list.index", "dovecot.list.index.log", MapIndexFile, MapLogFile, "dovecot.map.index.log.2",
 		CourierUIDList, CourierPOP3List,
 	})
 )

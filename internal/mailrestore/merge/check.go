@@ -59,17 +59,7 @@ func (p *Plan) check(ctx context.Context) error {
 	for _, j := range p.mail() {
 		files = append(files, j.File)
 	}
-	return p.Sequence.DovecotQuotas(ctx, p.user.Runner).CheckRoom(dovecotAmount(files))
-}
-
-// dovecotAmount estimates how much some mail counts against Dovecot's quota. The messages in an mdbox file are unknown.
-func dovecotAmount(mail []*File) (sum quota.Amount) {
-	for _, f := range mail {
-		if sum.Bytes += f.Attr.Size; maildir.IsMessagePath(f.Path()) {
-			sum.Files++
-		}
-	}
-	return sum
+	return p.Sequence.checkDovecotQuota(ctx, p.user.Runner, files)
 }
 
 func (p *Plan) maildirAmount() (sum quota.Amount) {

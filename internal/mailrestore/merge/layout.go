@@ -80,5 +80,5 @@ func (s *Sequence) CheckNewAccount(ctx context.Context, t *Tree, home objstore.A
 	if err := u.CheckLayout(ctx, locations); err != nil || u.HasMail() { // an interrupted run has checked the quota
 		return withAdvice(err, t.LayoutAdvice)
 	}
-	return s.DovecotQuotas(ctx, u.Runner).CheckRoom(dovecotAmount(mail))
+	return s.checkDovecotQuota(ctx, u.Runner, mail)
 }

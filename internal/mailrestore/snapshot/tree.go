@@ -113,7 +113,7 @@ func (t *tree) readDir(ctx context.Context, d *merge.Dir, ino objstore.Ino, box 
 	isFolder := has("cur")
 	if isFolder {
 		t.maildirs++
-	} else if box == nil && has(maildir.DboxFolders) && (has(maildir.MdboxStorage) || t.hasDboxInbox(ctx, ino) || has(maildir.UIDValidityFile)) {
+	} else if box == nil && t.isDboxTop(ctx, ino, has) {
 		box = &Dbox{Format: "sdbox", Path: d.Path, Top: ino, Partial: true}
 		if has(maildir.MdboxStorage) {
 			box.Format = "mdbox"
@@ -131,6 +131,8 @@ func (t *tree) readDir(ctx context.Context, d *merge.Dir, ino objstore.Ino, box 
 				t.earlier[now] = f.Path()
 			}
 			err = t.readDir(ctx, &merge.Dir{Path: f.Path()}, f.Ino, box)
+		case box != nil && f.IsMdboxMap():
+			d.Control = append(d.Control, f)
 		case box != nil:
 			box.Partial = box.Partial && f.Name != maildir.IndexLogFile
 		case isDisposable(f):
@@ -172,6 +174,14 @@ func (t *tree) record(f *merge.File) {
 	}
 }
 
+// isDboxTop tells a mail location from another directory that has one named like its folders.
+func (t *tree) isDboxTop(ctx context.Context, dir objstore.Ino, has func(name string) bool) bool {
+	if !has(maildir.DboxFolders) {
+		return false
+	}
+	return has(maildir.MdboxStorage) || has(maildir.UIDValidityFile) || t.hasDboxInbox(ctx, dir)
+}
+
 func (t *tree) hasDboxInbox(ctx context.Context, dir objstore.Ino) bool {
 	for _, name := range []string{maildir.DboxFolders, "INBOX", maildir.DboxMails} {
 		a, err := t.snapshot.FS.Lookup(ctx, dir, name)
@@ -190,12 +200,16 @@ func (t *tree) addDir(ctx context.Context, f *merge.File) (*merge.Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Both sides of a fork issue the same inode numbers.
-	t.paths[d.Path], d.Replaced = true, live != nil && (live.Ino != f.Ino || t.Salvage && live.Atime != f.Attr.Atime)
+	t.paths[d.Path], d.Replaced = true, live != nil && !t.isSameDir(*live, f)
 	if live == nil || t.store.IsUnfinished(d.Path, f.Attr) {
 		d.Attr, t.Dirs = f.Attr, append(t.Dirs, d)
 	}
 	return d, nil
+}
+
+// isSameDir also compares the times of creation in a rescue, because both sides of a fork issue the same inode numbers.
+func (t *tree) isSameDir(live objstore.Attr, f *merge.File) bool {
+	return live.Ino == f.Ino && (!t.Salvage || live.Atime == f.Attr.Atime)
 }
 
 // isDisposable reports whether an entry is temporary, or the mail server creates it again.

@@ -25,7 +25,8 @@ type Place struct {
 	Number       uint32
 	File         uint32 // N of m.N
 	Offset, Size int64
-	Used         bool // otherwise the message was expunged, and waits for a purge
+	Used         bool   // otherwise the message was expunged, and waits for a purge
+	Copies       uint16 // in all folders
 }
 
 var (
@@ -61,9 +62,9 @@ func parseMap(dump string) (m Map) {
 		m.HighestFile = binary.NativeEndian.Uint32(raw)
 	}
 	for _, match := range mapEntry.FindAllStringSubmatch(dump, -1) {
-		raw, _ := hex.DecodeString(match[2]) // mapEntry has checked it
+		raw, _ := hex.DecodeString(match[2] + match[3]) // mapEntry has checked it
 		field := func(i int) uint32 { return binary.NativeEndian.Uint32(raw[4*i:]) }
-		m.Places = append(m.Places, Place{Number: number(match[1]), File: field(0), Offset: int64(field(1)), Size: int64(field(2)), Used: match[3] != "0000"})
+		m.Places = append(m.Places, Place{Number: number(match[1]), File: field(0), Offset: int64(field(1)), Size: int64(field(2)), Used: match[3] != "0000", Copies: binary.NativeEndian.Uint16(raw[12:])})
 	}
 	return m
 }
