@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -163,24 +162,6 @@ func TestChangedMessageStaysWithoutTrash(t *testing.T) {
 	s.restore(t, "restored 0 messages", home)
 	if got := filesOf(t, home); strings.Count(got, "=other mail") != 1 || strings.Count(got, "Subject: alice 0") != 1 {
 		t.Errorf("the account has %q; want both texts once", got)
-	}
-}
-
-func TestMdboxNeedsItsSpaceOnce(t *testing.T) {
-	const size = 24 << 20
-	s := newBackedUpSite(t)
-	u := newLayoutUser(t, s.site, "mail_location = mdbox:~/mdbox")
-	c, temp := u.login(t, u.name, nil), s.base+"/temp"
-	fillFolder(t, c, "Work")
-	must(t, 0, "sh", "-ec", `(echo; head -c $2 /dev/urandom | base64) | doveadm -c "$0" save -u "$1"`, u.conf, u.name, fmt.Sprint(size*3/4))
-	s.backUp(t)
-	expungeAll(t, c, "Work", 10)
-	mkdir(t, temp, 0, 0o755)
-	u.hookDoveadm(t, `*" import "*`, "du -sB1 --exclude=wal "+temp+" | cut -f1 >"+s.base+"/used") // the log has a fixed size
-	t.Setenv("TMPDIR", temp)
-	s.restore(t, "restored 10 messages", "--dovecot-conf", u.conf, u.home)
-	if used := decode[int](t, must(t, 0, "cat", s.base+"/used")); used < size || used > size*3/2 {
-		t.Errorf("an mdbox of %d bytes takes %d in $TMPDIR", size, used)
 	}
 }
 

@@ -30,6 +30,11 @@ func (f *File) conflicts() bool {
 	return maildir.IsDboxFile(f.Path()) && Exists(f.Dir.Path, f.Name) && !f.isLive()
 }
 
+// IsDisplacedSdbox reports whether an sdbox message has failed only because newer mail has taken file names of its folder.
+func (it Item) IsDisplacedSdbox() bool {
+	return errors.Is(it.Cause, errDboxConflict) && it.file != nil && it.file.IsSdboxMessage()
+}
+
 // dboxConflicts tells which directories must stay in the trash, because a part of their mail would
 // not match its indexes. Each sdbox folder has its own index, but mdbox folders share their storage.
 func dboxConflicts(files []*File) (blocked func(*Dir) bool) {

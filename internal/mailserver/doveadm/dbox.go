@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"pillarbox/internal/core/maildir"
@@ -50,18 +49,11 @@ func (n Namespace) Plain(name string) string {
 // AsImportSource reads a copy as 'doveadm import' would: with the user's plugins, keys and attachments.
 // The caller must only read, because a plugin would take a change for one of the live mail.
 func (d Runner) AsImportSource(ctx context.Context, format, dir string) (Runner, error) {
-	with := func(settings ...string) Runner {
-		c := d
-		for _, setting := range settings {
-			c.options = slices.Concat(c.options, []string{"-o", setting})
-		}
-		return c
-	}
 	source, err := firstServing(ctx, dir, []Runner{
-		with("mail_location=" + format + ":" + dir),   // Dovecot 2.3
-		with("mail_driver="+format, "mail_path="+dir), // 2.4
-		with("namespace/inbox/location=" + format + ":" + dir),
-		with("namespace/inbox/mail_driver="+format, "namespace/inbox/mail_path="+dir),
+		d.with("mail_location=" + format + ":" + dir),   // Dovecot 2.3
+		d.with("mail_driver="+format, "mail_path="+dir), // 2.4
+		d.with("namespace/inbox/location=" + format + ":" + dir),
+		d.with("namespace/inbox/mail_driver="+format, "namespace/inbox/mail_path="+dir),
 	})
 	if err != nil {
 		return source, err

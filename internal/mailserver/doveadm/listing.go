@@ -33,7 +33,7 @@ type pass struct {
 }
 
 // List lists the wanted folders of a dbox, and each message that is in one of them throughout the call.
-// A message that the user moves meanwhile may appear once for each of its folders, unless its GUID is counted.
+// A message that the user moves meanwhile may appear once for each of its folders, unless its IndexGUID is counted.
 //
 // Doveadm lists one folder after another, so it misses a message that moves to an earlier folder.
 // That move assigns a UID. A pass is complete once the messages with the UIDs that were assigned during it are known.
@@ -119,7 +119,7 @@ func (p *pass) complete(seen map[messageID]Row, counted map[string]bool) (messag
 		}
 		for ; uid < end; uid++ {
 			m, known := seen[messageID{folder.GUID, uid}]
-			if !known || counted[m.GUID] {
+			if !known || counted[m.IndexGUID()] {
 				return nil, false
 			}
 			m.Folder = folder.Folder // it may have been renamed since

@@ -45,6 +45,7 @@ type Options struct {
 	Copied   func() error                // may be nil; runs after the last file, while the target still counts as unfinished
 
 	Fetch func(context.Context, []objstore.Ino) error // that of direct.Source; precedes each batch of files
+	Omit  func(path string, a objstore.Attr) bool     // may be nil; selects the entries to leave out, by their paths in the target
 }
 
 // Tree durably copies a directory with its owners, modes, times, extended attributes and links.
@@ -64,7 +65,7 @@ func Tree(ctx context.Context, from *cachefs.FS, to Target, opt Options) (*Repor
 	}
 	reach.Lost(opt.Above, now).Confine(&top)
 	e := newExporter(from)
-	e.progress, e.from.Fetch = opt.Progress, opt.Fetch
+	e.progress, e.from.Fetch, e.omit = opt.Progress, opt.Fetch, opt.Omit
 	err = to.withLock(ctx, opt.Waiting, func(ctx context.Context, lock *os.File) error {
 		e.lock = lock
 		return e.fill(ctx, top, to, opt)
@@ -142,6 +143,7 @@ type exporter struct {
 	earlier  earlier
 	lock     *os.File // of the target; nil for a single file
 	progress func(files int64)
+	omit     func(path string, a objstore.Attr) bool
 }
 
 // item is a name to copy.
@@ -262,7 +264,9 @@ func (e *exporter) entries(ctx context.Context, dir objstore.Ino, path string) e
 		if err != nil {
 			return fmt.Errorf("%s: %w", it.path, err)
 		}
-		items = append(items, it)
+		if e.omit == nil || !e.omit(it.path, it.attr) {
+			items = append(items, it)
+		}
 	}
 	return e.copyInto(ctx, path, items)
 }

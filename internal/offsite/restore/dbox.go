@@ -8,18 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/snapshot"
 	"pillarbox/internal/mailserver/doveadm"
-	"pillarbox/internal/offsite/export"
-	"pillarbox/objstore"
 )
-
-const stagedFields = "mailbox mailbox-guid uid guid size.virtual"
 
 // dboxMerge adds the missing messages of an sdbox or mdbox with 'doveadm import'. Only Dovecot
 // can read and update the indexes of those formats.
@@ -32,26 +27,24 @@ type dboxMerge struct {
 	doubt    error           // why nothing may be added
 	gone     bool            // there is no live box, and doveadm must not create one
 
-	dir          string // a temporary copy of the box
-	live, staged doveadm.Runner
-	names        doveadm.Namespace // of live
-	locks        []*os.File        // for doveadm
+	live  doveadm.Runner
+	names doveadm.Namespace // of live
+	locks []*os.File        // for doveadm
+
+	dboxCopy
 }
 
 // run needs the account's lock from the comparison to the last import, because doveadm imports duplicates.
 func (d *dboxMerge) run(ctx context.Context, rd *reader) error {
 	d.report.Dbox = true
 	return d.withMessages(ctx, rd, func(old []doveadm.Row) error {
-		if d.Rollback != nil && d.doubt == nil && d.box.Format == "mdbox" {
+		switch {
+		case d.Rollback == nil || d.doubt != nil:
+			return d.merge(ctx, old)
+		case d.box.Format == "mdbox":
 			return d.rollBackMdbox(ctx, rd, old)
-		} else if d.Rollback != nil && d.doubt == nil {
-			if err := d.resyncSdbox(ctx); err != nil {
-				return err
-			} else if _, err := d.rollBack(ctx); err != nil {
-				return err
-			}
 		}
-		return d.merge(ctx, old)
+		return d.rollBackSdbox(ctx, old)
 	})
 }
 
@@ -101,12 +94,9 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 	}
 	return withTempDir(d.r.opt.Log, func(temp string, lock *os.File) error {
 		d.live.Locks = append(d.locks, lock)
-		if err := d.stage(ctx, rd, temp); err != nil {
-			return err
-		}
-		old, err := d.staged.Run(ctx, "fetch", stagedFields, "all")
+		old, err := d.stageAndList(ctx, rd, temp)
 		if err != nil {
-			return d.byHand(err)
+			return err
 		}
 		return fn(old)
 	})
@@ -117,52 +107,19 @@ func (d *dboxMerge) byHand(cause error) error {
 		"doveadm import -u USER %[1]s:DIR%[4]s Restored all", d.box.Format, d.box.Path, cause, strings.TrimPrefix(d.box.Path, d.snapshot.Path))
 }
 
-// stage copies the box into a directory that only its present owner can read.
-func (d *dboxMerge) stage(ctx context.Context, rd *reader, temp string) error {
-	var live syscall.Stat_t
-	if syscall.Stat(d.box.Path, &live) != nil && syscall.Stat(d.snapshot.Path, &live) != nil { // a removed account
-		former, err := rd.fs.GetAttr(ctx, d.box.Top)
-		if err != nil {
-			return err
-		}
-		live.Uid, live.Gid = former.Uid, former.Gid
-	}
-	d.r.step("reading large bodies for " + d.box.Path)
-	d.dir = filepath.Join(temp, d.box.Format)
-	var copied *export.Report
-	err := rd.spooled(ctx, d.box.Top.Volume(), func(fetch func(context.Context, []objstore.Ino) error) (err error) {
-		copied, err = export.Tree(ctx, rd.fs, rd.target(d.box.Top, d.dir), export.Options{Fetch: fetch})
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	d.r.step("merging " + d.box.Path)
-	for i, path := range copied.Damaged {
-		copied.Damaged[i] = d.box.Path + strings.TrimPrefix(path, d.dir)
-	}
-	d.noteDamage(copied)
-	err = filepath.WalkDir(d.dir, func(path string, _ fs.DirEntry, err error) error {
-		return errors.Join(err, os.Lchown(path, int(live.Uid), int(live.Gid)))
-	})
-	if err := errors.Join(err, os.Chmod(d.dir, 0o700), os.Chmod(temp, 0o711), mountpoint.ResolveIfSet(&d.dir)); err != nil {
-		return err
-	}
-	if d.staged, err = doveadm.OnCopy(ctx, d.box.Format, d.dir, &syscall.Credential{Uid: live.Uid, Gid: live.Gid}); err != nil {
-		return d.byHand(fmt.Errorf("%w; the account's owner must be able to enter $TMPDIR", err))
-	}
-	return nil
-}
-
 func (d *dboxMerge) pathOf(folder string) string {
 	return filepath.Join(d.box.Path, maildir.DboxFolders, maildir.EncodeName(folder))
+}
+
+func (d *dboxMerge) sdboxFileOf(m doveadm.Row) string {
+	return filepath.Join(d.mailsOf(m.Folder), maildir.SdboxPrefix+m.UID.String())
 }
 
 // isUnindexed reports whether a live sdbox has the file of a missing message. After an import,
 // the next rebuild of the index would show the message twice.
 func (d *dboxMerge) isUnindexed(m doveadm.Row) bool {
-	path := filepath.Join(d.pathOf(m.Folder), maildir.DboxMails, maildir.SdboxPrefix+m.UID.String())
-	old, err := os.Lstat(d.dir + strings.TrimPrefix(path, d.box.Path))
+	path := d.sdboxFileOf(m)
+	old, err := os.Lstat(d.inCopy(path))
 	if err != nil {
 		return false
 	}
@@ -178,7 +135,7 @@ func (d *dboxMerge) listLive(ctx context.Context, old []doveadm.Row) (doveadm.Li
 	}
 	hasCopies := map[string]bool{}
 	for _, m := range old {
-		_, hasCopies[m.GUID] = hasCopies[m.GUID]
+		_, hasCopies[m.IndexGUID()] = hasCopies[m.IndexGUID()]
 	}
 	live, err := d.live.List(ctx, d.isLiveFolder, hasCopies)
 	for _, rows := range [][]doveadm.Row{live.Folders, live.Messages} {

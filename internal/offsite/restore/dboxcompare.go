@@ -16,26 +16,35 @@ type dboxPlace struct {
 	dboxMessage
 }
 
-// unpaired pairs old and live messages that have the same place, and returns the others.
-func unpaired(old, live []doveadm.Row, oldPlace, livePlace func(doveadm.Row) dboxPlace) (restOld, restLive []doveadm.Row) {
-	free := map[dboxPlace]int{}
-	for _, m := range live {
-		free[livePlace(m)]++
+type messagePair struct{ old, live doveadm.Row }
+
+// pairing has the old and live messages that stand for each other, and the rest.
+type pairing struct {
+	pairs     []messagePair
+	old, live []doveadm.Row
+}
+
+// match pairs those of the rest that have the same place.
+func (p *pairing) match(oldPlace, livePlace func(doveadm.Row) dboxPlace) {
+	free, taken := map[dboxPlace][]int{}, map[int]bool{}
+	for i, m := range p.live {
+		free[livePlace(m)] = append(free[livePlace(m)], i)
 	}
-	for _, m := range old {
-		if p := oldPlace(m); free[p] > 0 {
-			free[p]--
+	var old, live []doveadm.Row
+	for _, m := range p.old {
+		if place := oldPlace(m); len(free[place]) > 0 {
+			i := free[place][0]
+			p.pairs, free[place], taken[i] = append(p.pairs, messagePair{m, p.live[i]}), free[place][1:], true
 		} else {
-			restOld = append(restOld, m)
+			old = append(old, m)
 		}
 	}
-	for _, m := range live {
-		if p := livePlace(m); free[p] > 0 {
-			free[p]--
-			restLive = append(restLive, m)
+	for i, m := range p.live {
+		if !taken[i] {
+			live = append(live, m)
 		}
 	}
-	return restOld, restLive
+	p.old, p.live = old, live
 }
 
 // compare returns the selected messages that the live account lacks, by folder. As with Maildir,
@@ -43,7 +52,9 @@ func unpaired(old, live []doveadm.Row, oldPlace, livePlace func(doveadm.Row) dbo
 func (d *dboxMerge) compare(old, live []doveadm.Row) (missing map[string][]doveadm.Row, present int) {
 	target := d.names.Plain(d.Folder.Name())
 	intoTrash := d.Rollback != nil || d.Folder.IsSet() && isTrashName(target)
-	messageOf := func(m doveadm.Row) dboxMessage { return dboxMessage{m.GUID, !intoTrash && isTrashName(m.Folder)} }
+	messageOf := func(m doveadm.Row) dboxMessage {
+		return dboxMessage{m.IndexGUID(), !intoTrash && isTrashName(m.Folder)}
+	}
 	selected := func(m doveadm.Row) bool { return mountpoint.Within(d.pathOf(m.Folder), d.selected) }
 	for _, m := range old {
 		if selected(m) {
@@ -52,21 +63,22 @@ func (d *dboxMerge) compare(old, live []doveadm.Row) (missing map[string][]dovea
 	}
 	byGUID := func(m doveadm.Row) dboxPlace { return dboxPlace{m.FolderGUID, messageOf(m)} }
 	byName := func(m doveadm.Row) dboxPlace { return dboxPlace{m.Folder, messageOf(m)} }
-	old, live = unpaired(old, live, byGUID, byGUID)
-	old, live = unpaired(old, live, byName, byName) // a restored folder has a new GUID
+	rest := pairing{old: old, live: live}
+	rest.match(byGUID, byGUID)
+	rest.match(byName, byName) // a restored folder has a new GUID
 	if d.Folder.IsSet() {
-		old, live = unpaired(old, live, func(m doveadm.Row) dboxPlace {
+		rest.match(func(m doveadm.Row) dboxPlace {
 			m.Folder = target + "/" + m.Folder
 			return byName(m)
 		}, byName)
 	}
 	spare := map[dboxMessage]int{}
-	for _, m := range live {
+	for _, m := range rest.live {
 		spare[messageOf(m)]++
 	}
 	missing = map[string][]doveadm.Row{}
-	for _, m := range old {
-		switch alike, kept := messageOf(m), (dboxMessage{guid: m.GUID}); {
+	for _, m := range rest.old {
+		switch alike, kept := messageOf(m), (dboxMessage{guid: m.IndexGUID()}); {
 		case !selected(m):
 		case spare[alike] > 0:
 			spare[alike]--
@@ -74,7 +86,7 @@ func (d *dboxMerge) compare(old, live []doveadm.Row) (missing map[string][]dovea
 			spare[kept]--
 		default:
 			missing[m.Folder] = append(missing[m.Folder], m)
-			if present--; spare[dboxMessage{m.GUID, true}] > 0 {
+			if present--; spare[dboxMessage{kept.guid, true}] > 0 {
 				d.seq.Note(merge.NoteCopyInTrash)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"pillarbox/internal/mailrestore/snapshot"
 	"pillarbox/internal/mailserver/doveadm"
 )
 
@@ -39,13 +40,17 @@ func (p *dboxPlan) describe(ctx context.Context, f *dboxFolder) {
 	}
 }
 
+func (d *dboxMerge) createFolder(ctx context.Context, lost snapshot.DboxFolder, plain string) error {
+	return lost.Create(ctx, func() error {
+		_, err := d.live.Run(ctx, "mailbox create", d.names.Name(plain))
+		return err
+	})
+}
+
 func (p *dboxPlan) importFolder(ctx context.Context, f *dboxFolder) error {
 	err := p.seq.Adding(ctx, p.snapshot.Path)
 	if err == nil && f.create {
-		err = f.lost.Create(ctx, func() error {
-			_, err := p.live.Run(ctx, "mailbox create", p.names.Name(f.target))
-			return err
-		})
+		err = p.createFolder(ctx, *f.lost, f.target)
 	}
 	if err == nil && f.lost != nil {
 		err = f.lost.RestoreRights(ctx)

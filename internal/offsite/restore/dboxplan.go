@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -60,10 +59,7 @@ func (d *dboxMerge) mailsOf(folder string) string {
 	return filepath.Join(d.pathOf(folder), maildir.DboxMails)
 }
 
-func (d *dboxMerge) hasFolder(plain string) bool {
-	_, err := os.Lstat(d.mailsOf(plain))
-	return err == nil
-}
+func (d *dboxMerge) hasFolder(plain string) bool { return merge.Exists(d.mailsOf(plain), ".") }
 
 // isLiveFolder takes the user's name for a folder.
 func (d *dboxMerge) isLiveFolder(name string) bool { return d.hasFolder(d.names.Plain(name)) }
@@ -76,6 +72,9 @@ func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) (err error) {
 	}
 	missing, present := d.compare(old, p.before.Messages)
 	d.report.Present += present
+	if err := d.stageMail(ctx, missing); err != nil {
+		return err
+	}
 	if err := p.addFolders(ctx, old, missing); err != nil {
 		return err
 	}
@@ -113,7 +112,7 @@ func (p *dboxPlan) addFolders(ctx context.Context, old []doveadm.Row, missing ma
 		default:
 			if lost, found := p.files.DboxFolder(p.mailsOf(f.name)); found {
 				f.lost, f.create = &lost, f.name != "INBOX" && !p.hasFolder(f.name)
-			} else if len(f.messages) > 0 && !p.hasFolder(f.name) { // a rollback also stages mail for newer folders
+			} else if len(f.messages) > 0 && !merge.Exists(p.inCopy(p.mailsOf(f.name)), ".") { // a rollback also stages newer folders
 				return p.byHand(fmt.Errorf("the directory of the folder %q has an unexpected name", f.name))
 			}
 		}

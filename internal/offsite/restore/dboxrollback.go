@@ -67,22 +67,15 @@ func (d *dboxMerge) dropImpostors(ctx context.Context, old, live []doveadm.Row) 
 		earlier[placeOf(m)] = m.GUID
 	}
 	hasOthersUID := func(m doveadm.Row) bool { return cmp.Or(earlier[placeOf(m)], m.GUID) != m.GUID }
-	genuine, steps := guidsOf(slices.DeleteFunc(slices.Clone(live), hasOthersUID)), map[string][]doveadm.Row{}
+	genuine, steps := guidsOf(slices.DeleteFunc(slices.Clone(live), hasOthersUID)), map[dboxStep][]doveadm.Row{}
 	live = slices.DeleteFunc(live, func(m doveadm.Row) bool {
 		impostor := hasOthersUID(m) && genuine[m.GUID]
-		if impostor && !d.DryRun {
-			steps[m.Folder] = append(steps[m.Folder], m)
+		if step := (dboxStep{command: "expunge", folder: m.Folder}); impostor {
+			steps[step] = append(steps[step], m)
 		}
 		return impostor
 	})
-	for _, messages := range steps {
-		for batch := range slices.Chunk(messages, messagesPerImport) {
-			if _, err := d.live.Run(ctx, "expunge", doveadm.Query(batch)...); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return live, nil
+	return live, d.runSteps(ctx, steps)
 }
 
 // placeOf keeps only the folder and the UID of a message.
@@ -115,29 +108,17 @@ func (d *dboxMerge) renameFolders(ctx context.Context) error {
 	return err
 }
 
-type messagePair struct{ old, live doveadm.Row }
-
 // pairMessages prefers the copy of a message that is in its earlier folder.
 func pairMessages(old, live []doveadm.Row) (pairs []messagePair, arrived []doveadm.Row) {
-	for _, key := range []func(doveadm.Row) string{
-		func(m doveadm.Row) string { return m.GUID + "/" + m.Folder },
-		func(m doveadm.Row) string { return m.GUID + "/" + m.FolderGUID },
-		func(m doveadm.Row) string { return m.GUID },
+	p := pairing{old: old, live: live}
+	for _, place := range []func(doveadm.Row) dboxPlace{
+		func(m doveadm.Row) dboxPlace { return dboxPlace{m.Folder, dboxMessage{guid: m.GUID}} },
+		func(m doveadm.Row) dboxPlace { return dboxPlace{m.FolderGUID, dboxMessage{guid: m.GUID}} },
+		func(m doveadm.Row) dboxPlace { return dboxPlace{"", dboxMessage{guid: m.GUID}} },
 	} {
-		free, taken := map[string][]doveadm.Row{}, map[doveadm.Row]bool{}
-		for _, m := range live {
-			free[key(m)] = append(free[key(m)], m)
-		}
-		old = slices.DeleteFunc(slices.Clone(old), func(m doveadm.Row) bool {
-			copies := free[key(m)]
-			if len(copies) > 0 {
-				pairs, free[key(m)], taken[copies[0]] = append(pairs, messagePair{m, copies[0]}), copies[1:], true
-			}
-			return len(copies) > 0
-		})
-		live = slices.DeleteFunc(slices.Clone(live), func(m doveadm.Row) bool { return taken[m] })
+		p.match(place, place)
 	}
-	return pairs, live
+	return p.pairs, p.live
 }
 
 // dboxStep is a doveadm command for some messages of one folder.
@@ -149,7 +130,11 @@ func (d *dboxMerge) runSteps(ctx context.Context, steps map[dboxStep][]doveadm.R
 	}
 	for step, messages := range steps {
 		for batch := range slices.Chunk(messages, messagesPerImport) {
-			if _, err := d.live.Run(ctx, step.command, append([]string{step.argument}, doveadm.Query(batch)...)...); err != nil {
+			args := doveadm.Query(batch)
+			if step.argument != "" {
+				args = slices.Insert(args, 0, step.argument)
+			}
+			if _, err := d.live.Run(ctx, step.command, args...); err != nil {
 				return err
 			}
 		}
@@ -200,11 +185,7 @@ func (d *dboxMerge) revertMoves(ctx context.Context, pairs []messagePair) error 
 		if d.DryRun || !found || name == "INBOX" || d.hasFolder(name) {
 			continue
 		}
-		err := lost.Create(ctx, func() error {
-			_, err := d.live.Run(ctx, "mailbox create", d.names.Name(name))
-			return err
-		})
-		if err := cmp.Or(err, lost.RestoreRights(ctx)); err != nil {
+		if err := cmp.Or(d.createFolder(ctx, lost, name), lost.RestoreRights(ctx)); err != nil {
 			return err
 		}
 	}

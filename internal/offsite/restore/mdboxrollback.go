@@ -189,19 +189,5 @@ func (d *dboxMerge) stageNewer(ctx context.Context, found *mdbox.Survey, live ma
 	if err != nil || len(guids) == 0 {
 		return nil, err
 	}
-	if _, err := d.staged.Run(ctx, "force-resync", "INBOX"); err != nil {
-		return nil, err
-	}
-	staged, err := d.staged.Run(ctx, "fetch", stagedFields, "all")
-	if err != nil {
-		return nil, err
-	}
-	newer := slices.DeleteFunc(staged, func(m doveadm.Row) bool { return !guids[m.GUID] })
-	if len(newer) != len(guids) {
-		d.report.fail(found.Path, fmt.Errorf("of its %d newer messages that were deleted, Dovecot finds %d", len(guids), len(newer)))
-	}
-	for _, m := range newer {
-		d.report.change(snapshot.Change{Action: snapshot.Kept, Path: d.pathOf(m.Folder)})
-	}
-	return newer, nil
+	return d.findNewer(ctx, "INBOX", len(guids), func(m doveadm.Row) bool { return guids[m.GUID] })
 }

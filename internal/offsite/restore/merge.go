@@ -49,7 +49,7 @@ type merger struct {
 	found   bool // the source has an account for the path
 	suspect bool // see merge.Mount.MayHaveDamage
 
-	fromTrash []merge.Item // of the account that is being rolled back
+	fromTrash, leftInTrash []merge.Item // of the account that is being rolled back
 }
 
 func (r *driver) merge(ctx context.Context, s *source) error {
@@ -181,7 +181,7 @@ func (m *merger) aboveAccounts(ctx context.Context, rd *reader, ino objstore.Ino
 		if err := rd.fetch(ctx, []objstore.Ino{ino}); err != nil {
 			return err
 		}
-		if copied, err := export.File(ctx, rd.fs, ino, path); err != nil || m.noteDamage(copied) {
+		if copied, err := export.File(ctx, rd.fs, ino, path); err != nil || m.noteDamage(copied.Damaged...) {
 			return err
 		}
 	}
@@ -190,8 +190,8 @@ func (m *merger) aboveAccounts(ctx context.Context, rd *reader, ino objstore.Ino
 }
 
 // noteDamage records the files that a copy lacks, and reports whether there are any.
-func (m *merger) noteDamage(copied *export.Report) bool {
-	for _, path := range copied.Damaged {
+func (m *merger) noteDamage(damaged ...string) bool {
+	for _, path := range damaged {
 		if len(path) > mailmerge.MaxPath-objstore.MaxName {
 			m.report.fail(path, syscall.ENAMETOOLONG)
 			continue
@@ -199,7 +199,7 @@ func (m *merger) noteDamage(copied *export.Report) bool {
 		m.report.fail(path, mailmerge.ErrDamaged)
 		m.r.result.LostFiles++
 	}
-	return len(copied.Damaged) > 0
+	return len(damaged) > 0
 }
 
 // lockedAccount locks a live account. The copy of a whole account takes the lock by itself.
@@ -328,7 +328,7 @@ func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *snapshot.Snaps
 				}
 				return err
 			}
-			m.noteDamage(copied)
+			m.noteDamage(copied.Damaged...)
 			mail = slices.DeleteFunc(mail, func(path string) bool { return slices.Contains(copied.Damaged, path) })
 			m.report.Accounts = append(m.report.Accounts, WholeAccount{Path: s.Path, Messages: c.Messages(), Files: int(copied.Files)})
 			m.report.Bytes += size.Bytes

@@ -106,6 +106,7 @@ func (m *merger) emptyBin(ctx context.Context, bin *trash.Mount, mdboxes []strin
 	if errors.Is(err, objstore.NotFound) && missing {
 		return nil, nil
 	}
+	m.leftInTrash = r.Failed
 	for _, it := range r.Failed {
 		m.report.Failed = append(m.report.Failed, fileOf(it))
 	}
