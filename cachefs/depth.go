@@ -54,6 +54,10 @@ func (l depthLimit) checkMoved(ctx context.Context, from objstore.Ino, name stri
 	if from == to || to.IsVolumeRoot() {
 		return nil
 	}
+	// Mail moves out of directories that have only files. A lookup would read the database on a single node.
+	if parent, err := l.fs.store.GetAttr(ctx, from); err != nil || !hasSubdirs(parent) {
+		return outage(err)
+	}
 	moved, err := l.fs.store.Lookup(ctx, from, name)
 	if err != nil || !moved.IsDir() {
 		return outage(err)
@@ -73,7 +77,7 @@ func (l depthLimit) checkMoved(ctx context.Context, from objstore.Ino, name stri
 func (l depthLimit) checkHeight(ctx context.Context, dir objstore.Attr, room int) error {
 	if room <= 0 {
 		return errTooDeep
-	} else if dir.Nlink <= 2 || dir.Ino.IsVolumeRoot() {
+	} else if !hasSubdirs(dir) || dir.Ino.IsVolumeRoot() {
 		return nil
 	}
 	for e, err := range objstore.Entries(ctx, l.fs, dir.Ino) {
@@ -89,6 +93,8 @@ func (l depthLimit) checkHeight(ctx context.Context, dir objstore.Attr, room int
 	}
 	return nil
 }
+
+func hasSubdirs(dir objstore.Attr) bool { return dir.Nlink > 2 }
 
 // outage returns err only if the store is unavailable, so that a call does not wait for it twice.
 func outage(err error) error {

@@ -65,3 +65,21 @@ func purgeDuringLookup(t *testing.T, next string) {
 		t.Errorf("got inode %v of %d bytes (%v), want inode %v of 4 bytes", a.Ino, a.Size, err, written)
 	}
 }
+
+func TestMoveOfMessageNeedsNoLookup(t *testing.T) {
+	store := &slowLookup{Store: storetest.New()}
+	b := newWrappedFS(t, store, store.Store)
+	create := func(parent objstore.Ino, name string, mode uint32) objstore.Ino {
+		a, err := b.fs.Make(b.ctx, objstore.Create{Parent: parent, Name: name, Mode: mode | 0o700})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return a.Ino
+	}
+	from, to := create(1, "new", objstore.ModeDir), create(1, "cur", objstore.ModeDir)
+	create(from, "1.mx", objstore.ModeRegular)
+	store.meanwhile = func() { t.Error("the rename has looked up a name") }
+	if err := b.fs.Rename(b.ctx, objstore.Rename{OldParent: from, OldName: "1.mx", NewParent: to, NewName: "1.mx:2,"}); err != nil {
+		t.Fatal(err)
+	}
+}
