@@ -96,6 +96,19 @@ func (r *sdboxRepair) repaired(path string, err error) {
 	r.report(Change{Action: Repaired, Path: path}, err)
 }
 
+// replaceBad keeps the bad file out of the trash, from which the next rollback would return it.
+func (r *sdboxRepair) replaceBad(path string, write func() error) {
+	err := r.setAside(path)
+	if err == nil {
+		err = write()
+	}
+	r.repaired(path, err)
+}
+
+func (r *sdboxRepair) setAside(path string) error {
+	return r.renameTo(path, dboxfile.BrokenName(path, uint64(r.files[path].Ino)))
+}
+
 func (r *sdboxRepair) repairOlder(ctx context.Context, path string, f *merge.File) error {
 	a := r.files[path]
 	if f.Attr.Ctime == a.Ctime && mailmerge.LooksAlike(f.Attr, a) {
@@ -103,7 +116,7 @@ func (r *sdboxRepair) repairOlder(ctx context.Context, path string, f *merge.Fil
 	}
 	same, err := r.hasSameBytes(ctx, a, f)
 	if err == nil && !same {
-		r.repaired(path, r.putBack(ctx, f, path))
+		r.replaceBad(path, func() error { return r.putBack(ctx, f, path) })
 	}
 	return err
 }
@@ -125,11 +138,11 @@ func (r *sdboxRepair) repairNewer(ctx context.Context, path string) error {
 		if same, err := now.hasTextOf(was); same || err != nil {
 			return err
 		}
-		r.repaired(path, r.replace(ctx, mailmerge.File{From: r.mount.Contents, Attr: was.attr}, path))
+		r.replaceBad(path, func() error { return r.replace(ctx, mailmerge.File{From: r.mount.Contents, Attr: was.attr}, path) })
 	} else if !now.isIntact() {
 		r.changed = true
 		r.Report(Change{Action: Overwritten, Path: path})
-		return r.renameTo(path, dboxfile.BrokenName(path, uint64(a.Ino)))
+		return r.setAside(path)
 	} else if a.Mtime == a.Ctime { // Dovecot names a file after its last write, which changes the ctime
 		r.Report(Change{Action: Overwritten, Path: path})
 	}
@@ -148,6 +161,8 @@ func (r *sdboxRepair) repairRenamed(ctx context.Context, path string) error {
 		return err
 	} else if !now.isIntact() {
 		return r.reportUnlessCopy(ctx, path, name)
+	} else if strings.HasSuffix(path, dboxfile.BrokenSuffix) { // its text was changed
+		return nil
 	}
 	if present, err := r.hasCopy(ctx, now); present || err != nil {
 		return err
