@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -71,7 +72,8 @@ func testRebuildOfEarlierIndexes(t *testing.T, v24 bool) {
 			c.add("INBOX", "one")
 			c.add("INBOX", "two")
 			want := c.view()
-			for _, lost := range losses {
+			// restore returns the command for a backup without some files, and whether that lacks any.
+			restore := func(lost string) (argv []string, lacking bool) {
 				indexes, _ := filepath.Glob(filepath.Join(c.home, format, lost)) // the pattern is valid
 				rename := func(from, to string) {
 					for _, path := range indexes {
@@ -79,12 +81,22 @@ func testRebuildOfEarlierIndexes(t *testing.T, v24 bool) {
 					}
 				}
 				rename("", ".aside")
-				argv := slices.Concat([]string{"env", "TMPDIR=" + c.store.base + "/temp"}, c.program, c.protect(), []string{"--dovecot-conf", c.dovecot.conf, c.home})
+				argv = slices.Concat([]string{"env", "TMPDIR=" + c.store.base + "/temp"}, c.program, c.protect(), []string{"--dovecot-conf", c.dovecot.conf, c.home})
 				rename(".aside", "")
 				c.expunge("INBOX")
+				return argv, len(indexes) > 0
+			}
+			for _, lost := range losses {
+				argv, lacking := restore(lost)
 				out := must(t, 0, append([]string{"sh", "-c", `"$@" 2>&1`, "sh"}, argv...)...)
-				if got := c.view(); !maps.Equal(got, want) || strings.Contains(out, wholeCopy) != (len(indexes) > 0) {
+				if got := c.view(); !maps.Equal(got, want) || strings.Contains(out, wholeCopy) != lacking {
 					t.Errorf("the backup lacks %s; the user has\n%q, want\n%q, after:\n%s", lost, got, want, out)
+				}
+			}
+			if format == "mdbox" { // the inbox's messages have expunged records by now
+				argv, _ := restore(inbox)
+				if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err == nil || !strings.Contains(string(out), "cannot show 2 messages") {
+					t.Errorf("a restore that lacks mail ends with %v:\n%s", err, out)
 				}
 			}
 		})

@@ -119,7 +119,7 @@ func (v *Survey) highestEarlierID() uint32 {
 func (v *Survey) listedIn(id uint32) (records []dboxfile.Record, complete bool, _ error) {
 	taken, complete := map[string]bool{}, true
 	for _, p := range v.places[id] {
-		if !p.Used {
+		if !p.IsUsed() {
 			continue
 		}
 		r, found := v.recordOf(p, taken)

@@ -208,7 +208,7 @@ func (v *Survey) Doubled() (doubled []Double) {
 		for _, p := range v.places[id] {
 			if first, twice := listed[p.Offset]; twice && f != nil {
 				r, _ := f.at(p)
-				doubled = append(doubled, Double{GUID: r.GUID(), Folder: r.Folder(), Shown: first.Used && p.Used})
+				doubled = append(doubled, Double{GUID: r.GUID(), Folder: r.Folder(), Shown: first.IsUsed() && p.IsUsed()})
 			}
 			listed[p.Offset] = p
 		}

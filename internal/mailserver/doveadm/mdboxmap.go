@@ -25,9 +25,11 @@ type Place struct {
 	Number       uint32
 	File         uint32 // N of m.N
 	Offset, Size int64
-	Used         bool   // otherwise the message was expunged, and waits for a purge
 	Copies       uint16 // in all folders
 }
+
+// IsUsed is false for a message that was expunged, and waits for a purge.
+func (p Place) IsUsed() bool { return p.Copies > 0 }
 
 var (
 	mapHeader = regexp.MustCompile(`(?m)^uid validity \.+ = (\d+).*\nnext uid \.+ = (\d+)$`)
@@ -64,7 +66,7 @@ func parseMap(dump string) (m Map) {
 	for _, match := range mapEntry.FindAllStringSubmatch(dump, -1) {
 		raw, _ := hex.DecodeString(match[2] + match[3]) // mapEntry has checked it
 		field := func(i int) uint32 { return binary.NativeEndian.Uint32(raw[4*i:]) }
-		m.Places = append(m.Places, Place{Number: number(match[1]), File: field(0), Offset: int64(field(1)), Size: int64(field(2)), Used: match[3] != "0000", Copies: binary.NativeEndian.Uint16(raw[12:])})
+		m.Places = append(m.Places, Place{Number: number(match[1]), File: field(0), Offset: int64(field(1)), Size: int64(field(2)), Copies: binary.NativeEndian.Uint16(raw[12:])})
 	}
 	return m
 }

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/direct"
 	"pillarbox/internal/mailrestore/mailmerge"
@@ -94,7 +95,7 @@ func (d *dboxMerge) identifyMdbox(ctx context.Context, old []doveadm.Row) error 
 	}
 	files, unlisted, indexes := map[uint32]string{}, map[uint32]bool{}, map[string]map[json.Number]doveadm.IndexEntry{}
 	for _, p := range mapped.Places {
-		if files[p.Number] = filepath.Join(storage, fmt.Sprint(maildir.MdboxPrefix, p.File)); p.Used {
+		if files[p.Number] = filepath.Join(storage, fmt.Sprint(maildir.MdboxPrefix, p.File)); p.IsUsed() {
 			unlisted[p.Number] = true
 		}
 	}
@@ -211,7 +212,29 @@ func (d *dboxMerge) stage(ctx context.Context, wanted map[string]bool) error {
 	if d.staged, err = doveadm.OnCopy(ctx, d.box.Format, d.dir, owner); err != nil {
 		return d.byHand(fmt.Errorf("%w; the account's owner must be able to enter $TMPDIR", err))
 	} else if lacksIndex && wanted == nil {
+		return d.rebuildCopy(ctx)
+	}
+	return nil
+}
+
+// rebuildCopy reports the messages of an mdbox that the rebuild hides. Without its folder's index,
+// Dovecot takes a message for expunged if an earlier record has its GUID, as after a restore.
+func (d *dboxMerge) rebuildCopy(ctx context.Context) error {
+	inUse := func() (n int, _ error) {
+		mapped, err := d.staged.MdboxMap(ctx, filepath.Join(d.dir, maildir.MdboxStorage)) // empty for an sdbox
+		return len(slices.DeleteFunc(mapped.Places, func(p doveadm.Place) bool { return !p.IsUsed() })), err
+	}
+	before, err := inUse()
+	if err == nil {
 		_, err = d.staged.Run(ctx, "force-resync", "*")
+	}
+	if err != nil {
+		return err
+	}
+	after, err := inUse()
+	if err == nil && after < before {
+		d.report.fail(d.box.Path, fmt.Errorf("the backup lacks a folder's index, so Dovecot cannot show %s; also restore from another backup",
+			plural.Count(before-after, "message", "messages")))
 	}
 	return err
 }
