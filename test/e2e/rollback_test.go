@@ -241,14 +241,12 @@ func TestGrownSiteRollsBack(t *testing.T) {
 	g := startGrownSite(t.Context(), t, grownOptions{directLinks: true})
 	s1, s2 := g.servers["s1"], g.servers["s2"]
 	users, homes := make([]string, accounts), make([]string, accounts)
-	each := func(name string, fn func(i int, c *imapclient.Client) error) {
+	each := func(name string, fn func(*imapclient.Client) error) {
 		g.step(name, func() {
 			var sessions errgroup.Group
 			sessions.SetLimit(8)
-			for i, user := range users {
-				sessions.Go(func() error {
-					return s2.dovecot.session(g.ctx, user, nil, func(c *imapclient.Client) error { return fn(i, c) })
-				})
+			for _, user := range users {
+				sessions.Go(func() error { return s2.dovecot.session(g.ctx, user, nil, fn) })
 			}
 			ok(t, name, sessions.Wait())
 		})
@@ -265,11 +263,18 @@ func TestGrownSiteRollsBack(t *testing.T) {
 		users[i] = fmt.Sprint("victim", i, "@victims.test")
 		homes[i] = g.addAccount(users[i])
 	}
-	each("fill the accounts", func(_ int, c *imapclient.Client) error { return fillForRollback(c, messages-7) })
+	each("fill the accounts", func(c *imapclient.Client) error { return fillForRollback(c, 8) })
+	g.step("add the older mail", func() { // as files, because an APPEND takes several times as long
+		for _, user := range users {
+			for i := range messages - 15 {
+				ok(t, "writing a message", os.WriteFile(inboxFile(s2.home(user), i), note(fmt.Sprint("older", i)), 0o644))
+			}
+		}
+	})
 	before := views()
 	g.wantBackup()
 	at := time.Now().Format(time.RFC3339Nano)
-	each("attack", func(_ int, c *imapclient.Client) error {
+	each("attack", func(c *imapclient.Client) error {
 		return errors.Join(attack(c), appendMessage(c, note("fresh")))
 	})
 	damaged := views()
