@@ -82,6 +82,8 @@ func (c *Comparer) Verify(ctx context.Context, offered File, live *Live) (State,
 		return 0, err
 	case was.Err != nil && LooksAlike(offered.Attr, live.Attr): // nothing better is on offer
 		return Intact, nil
+	case live.Attr.Size != offered.Attr.Size && extends(path.Base(live.Path), offered.Name): // gzip has compressed it, not the mail server
+		return Changed, nil
 	case was.Err == nil && was.Sum == now.Sum:
 		return Intact, nil
 	case was.Err == nil && was.wrapping != now.wrapping, supersedes(live, offered):

@@ -21,6 +21,9 @@ var (
 	restoreMark  = regexp.MustCompile(`_restored\d+`)
 )
 
+// IsDeliveryName reports whether a name begins with a time, so that no other message has it.
+func IsDeliveryName(name string) bool { return deliveryName.MatchString(name) }
+
 // Name is the file name of a Maildir message.
 type Name struct {
 	Unique string
@@ -44,6 +47,44 @@ func (n Name) String() string { return n.Unique + n.mark + n.Flags + n.suffix }
 // FlagsOf returns a name with the flags of another, and without a suffix.
 func (n Name) FlagsOf(other Name) Name {
 	return Name{Unique: n.Unique, Flags: other.Flags, mark: other.mark}
+}
+
+// GainedSuffix reports whether a program has added a suffix after the flags of an earlier name. A comma begins a field of the Maildir format.
+func (n Name) GainedSuffix(earlier Name) bool {
+	return n.suffix != earlier.suffix && n.suffix != "" && n.suffix[0] != ','
+}
+
+// extends reports whether a name is that of a message with an extension such as .gz.
+func extends(name, message string) bool {
+	return ParseName(name).GainedSuffix(ParseName(message)) || slices.Contains(stems(name), nameKey(message))
+}
+
+// ScriptCopies takes the files of one folder. For each that has the name of another and an extension, it returns that other one.
+func ScriptCopies(paths []string) map[string]string {
+	messages, copies := map[string]string{}, map[string]string{}
+	for _, file := range paths {
+		if name := path.Base(file); !ParseName(name).GainedSuffix(Name{}) {
+			messages[nameKey(name)] = file
+		}
+	}
+	for _, file := range paths {
+		name := path.Base(file)
+		for _, key := range append([]string{nameKey(name)}, stems(name)...) { // the shortest counts
+			if message, found := messages[key]; found && extends(name, path.Base(message)) {
+				copies[file] = message
+			}
+		}
+	}
+	return copies
+}
+
+// WithoutExtension returns the unique name of a file that extends the name of a message. It keeps the file's own sizes.
+func WithoutExtension(name, message string) string {
+	unique := maildir.UniqueName(name)
+	for nameKey(unique) != nameKey(message) && path.Ext(unique) != "" {
+		unique = strings.TrimSuffix(unique, path.Ext(unique))
+	}
+	return unique
 }
 
 // Identity returns the part of a message's name that neither its flags nor ReturningName change.

@@ -13,6 +13,7 @@ func (v *Survey) judge() error {
 	slices.SortStableFunc(v.scanned, func(a, b *file) int { return cmp.Compare(a.attr.Ino, b.attr.Ino) })
 	for _, f := range v.scanned {
 		live := v.usable[f.id] == f
+		v.dropGarbled(f)
 		changed, err := v.compareTexts(f)
 		switch {
 		case err != nil:
@@ -27,6 +28,18 @@ func (v *Survey) judge() error {
 		}
 	}
 	return nil
+}
+
+// dropGarbled forgets the records whose GUIDs a script has changed, which would pass for newer messages.
+func (v *Survey) dropGarbled(f *file) {
+	f.Records = slices.DeleteFunc(f.Records, func(r dboxfile.Record) bool {
+		garbled := slices.ContainsFunc(append([]*file{v.earlier[f.id]}, v.remains[f.id]...), func(older *file) bool {
+			was, found := older.at(doveadm.Place{Offset: r.Offset, Size: r.Size})
+			return found && r.HasGarbledGUIDOf(was)
+		})
+		f.edited = f.edited || garbled && len(v.remains[f.id]) == 0
+		return garbled
+	})
 }
 
 // matchesMap ignores bytes that the map does not list, because a delivery may be writing them.

@@ -134,7 +134,8 @@ func (v *Survey) addMoved(ctx context.Context) error {
 		id, _ := idOf(name)
 		f, usable := v.usable[id]
 		unchanged := usable && f == nil
-		if !isLiveName(name) || unchanged || slices.ContainsFunc(v.scanned, func(f *file) bool { return f.id == id && f.attr.Ino == was.Ino }) {
+		scanned := slices.ContainsFunc(v.scanned, func(f *file) bool { return f.id == id && f.attr.Ino == was.Ino })
+		if !isLiveName(name) || unchanged || scanned {
 			continue
 		}
 		now, err := v.Mount.Source.Stat(ctx, was.Ino)

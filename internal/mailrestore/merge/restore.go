@@ -21,7 +21,7 @@ type RestoreOptions struct {
 	Shallow     bool     // restore only the files whose Item.Folder is the path, without subfolders
 	AllFiles    bool     // also restore the files of a live account that are not mail
 	SameOwner   bool     // an account that was created again belongs to the same person
-	NoReplaced  bool     // leave the dbox files that another file of their folder has replaced
+	ForRollback bool     // leave replaced dbox files and edited copies, and treat the IMAP folder Trash like any other
 	Except      []string // directories whose entries stay in the trash
 	DryRun      bool
 	Headers     bool                    // a restored Item gets its sender and subject

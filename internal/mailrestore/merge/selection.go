@@ -1,11 +1,13 @@
 package merge
 
 import (
+	"cmp"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
 )
@@ -85,6 +87,9 @@ func (r *Restore) Selected(t *Tree) (files []*File, dirs []*Dir) {
 			files = append(files, f)
 		}
 	}
+	if r.ForRollback {
+		files = withoutEdits(files)
+	}
 	if r.To.IsSet() {
 		return files, nil
 	}
@@ -96,12 +101,29 @@ func (r *Restore) Selected(t *Tree) (files []*File, dirs []*Dir) {
 	return files, dirs
 }
 
-// leavesBehind reports whether To or NoReplaced keeps a selected file in the trash.
+// leavesBehind reports whether To or ForRollback keeps a selected file in the trash.
 func (r *Restore) leavesBehind(f *File) bool {
 	if isMail := f.IsMessage() || f.HoldsMail(); r.To.IsSet() && !isMail {
 		return true
 	}
-	return r.NoReplaced && f.wasReplaced()
+	return r.ForRollback && f.wasReplaced()
+}
+
+// withoutEdits keeps the oldest text of each message that was replaced several times, as by sed -i.
+func withoutEdits(files []*File) []*File {
+	type message struct {
+		folder *Dir
+		name   string
+	}
+	oldest, keyOf := map[message]int64{}, func(f *File) message { return message{f.Folder(), maildir.UniqueName(f.Name)} }
+	for _, f := range files {
+		if f.IsMessage() {
+			oldest[keyOf(f)] = min(cmp.Or(oldest[keyOf(f)], f.Attr.Mtime), f.Attr.Mtime)
+		}
+	}
+	return slices.DeleteFunc(files, func(f *File) bool {
+		return f.IsMessage() && f.Attr.Mtime > oldest[keyOf(f)] && mailmerge.IsDeliveryName(f.Name)
+	})
 }
 
 // wasReplaced reports whether a dbox folder that was never removed has another file of this name.

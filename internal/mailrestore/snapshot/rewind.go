@@ -41,9 +41,9 @@ const (
 	Renamed     Action = "renamed"     // a folder
 	Moved       Action = "moved"       // a message
 	Flagged     Action = "flagged"     // a message
-	Repaired    Action = "repaired"    // a damaged or missing dbox file
+	Repaired    Action = "repaired"    // a damaged or missing file
 	Reverted    Action = "reverted"    // a setting
-	Removed     Action = "removed"     // a setting
+	Removed     Action = "removed"     // a setting, or a script's copy of a message
 	Kept        Action = "kept"        // a message that has arrived since
 	Overwritten Action = "overwritten" // the same, and its text is lost
 	Doubtful    Action = "doubtful"    // a damaged or missing mdbox file that may have had such messages
@@ -70,7 +70,7 @@ func (r *Rewind) report(c Change, err error) {
 // ErrOtherFormat refuses the rollback of an account without folders that it understands.
 var ErrOtherFormat = errors.New("a rollback needs Maildir, mdbox or sdbox; restore a copy of the account with 'pillarbox restore --account --to', and put its files in place")
 
-// Prepare repairs the sdbox files before Dovecot can drop them, and gives Maildir folders their earlier names where those are free. It precedes Compare.
+// Prepare repairs files before Dovecot can drop or double them, and gives Maildir folders their earlier names where those are free. It precedes Compare.
 func (s *Snapshot) Prepare(ctx context.Context, m *merge.Mount) error {
 	t, err := s.readTree(ctx, m)
 	if err != nil {
@@ -84,7 +84,12 @@ func (s *Snapshot) Prepare(ctx context.Context, m *merge.Mount) error {
 			s.Rewind.Mdboxes = append(s.Rewind.Mdboxes, box.Path)
 		}
 	}
-	if _, err := (&Comparison{tree: t, mount: m}).RepairSdbox(ctx); err != nil {
+	c := &Comparison{tree: t, mount: m}
+	if err := t.checkDboxPlaces(); err != nil {
+		return err
+	} else if _, err := c.RepairSdbox(ctx); err != nil {
+		return err
+	} else if err := c.dropScriptCopies(ctx); err != nil {
 		return err
 	}
 	for _, old := range slices.Backward(slices.Sorted(maps.Keys(t.renamed))) { // subfolders first
@@ -98,6 +103,23 @@ func (s *Snapshot) Prepare(ctx context.Context, m *merge.Mount) error {
 		s.Rewind.report(Change{Action: Renamed, Path: now, To: old}, err)
 	}
 	s.Rewind.settled = !s.Rewind.DryRun
+	return nil
+}
+
+// checkDboxPlaces refuses a dbox whose directories have moved, because their newer mail would stay there.
+func (t *tree) checkDboxPlaces() error {
+	for _, box := range t.dboxes {
+		for now, old := range t.earlier {
+			isPart := filepath.Dir(old) == box.Path && slices.Contains([]string{maildir.DboxFolders, maildir.MdboxStorage}, filepath.Base(old))
+			if !isPart {
+				continue
+			} else if filepath.Base(now) == filepath.Base(old) {
+				now, old = filepath.Dir(now), box.Path
+			}
+			return fmt.Errorf("%q was moved to %q; move it back, and repeat the command; if Dovecot has created it again, "+
+				"see docs/guides/restore.md#merge-two-versions-of-a-dbox", old, now)
+		}
+	}
 	return nil
 }
 
@@ -159,7 +181,8 @@ func (c *Comparison) revertFolder(ctx context.Context, dir *merge.Dir, pairs []p
 		name := mailmerge.ParseName(filepath.Base(p.live.Path))
 		flags, err := folder.TranslateKeywords(ctx, mailmerge.ParseName(p.Name).Flags, keywords)
 		stays := p.live.Folder() == dir.Path
-		if err == nil && stays && slices.Equal(slices.Sorted(slices.Values([]byte(name.Flags))), []byte(flags)) {
+		sameFlags := slices.Equal(slices.Sorted(slices.Values([]byte(name.Flags))), []byte(flags)) && !name.GainedSuffix(mailmerge.ParseName(p.Name))
+		if err == nil && stays && sameFlags {
 			continue
 		}
 		m := &mailmerge.Message{File: mailmerge.File{Name: name.Unique + maildir.FlagsMark + flags}, Part: "cur", Err: err}
@@ -220,13 +243,17 @@ func (c *Comparison) ReportArrivals(ctx context.Context) error {
 		if known[l] || maildir.IsDboxFile(l.Path) {
 			continue
 		}
-		change := Change{Action: Kept, Path: l.Path}
-		if bad, err := c.comparer.SeemsOverwritten(ctx, l); err != nil {
+		change, name := Change{Action: Kept, Path: l.Path}, mailmerge.ParseName(filepath.Base(l.Path))
+		bad, err := c.comparer.SeemsOverwritten(ctx, l)
+		if err != nil {
 			return err
 		} else if bad {
 			change.Action = Overwritten
+		} else if name.GainedSuffix(mailmerge.Name{}) { // Dovecot takes its letters for flags
+			change.Path = filepath.Join(filepath.Dir(l.Path), name.FlagsOf(name).String())
+			err = c.moveFile(l.Path, change.Path)
 		}
-		c.tree.snapshot.Rewind.Report(change)
+		c.tree.snapshot.Rewind.report(change, err)
 	}
 	return context.Cause(ctx)
 }

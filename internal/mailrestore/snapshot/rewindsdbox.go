@@ -106,7 +106,7 @@ func (r *sdboxRepair) replaceBad(path string, write func() error) {
 }
 
 func (r *sdboxRepair) setAside(path string) error {
-	return r.renameTo(path, dboxfile.BrokenName(path, uint64(r.files[path].Ino)))
+	return r.moveFile(path, dboxfile.BrokenName(path, uint64(r.files[path].Ino)))
 }
 
 func (r *sdboxRepair) repairOlder(ctx context.Context, path string, f *merge.File) error {
@@ -121,7 +121,7 @@ func (r *sdboxRepair) repairOlder(ctx context.Context, path string, f *merge.Fil
 	return err
 }
 
-// repairNewer has an earlier text only if a script has replaced the file, so that the trash has it.
+// repairNewer has an earlier text only if a script has replaced the file, so that the trash or a file such as u.N.bak has it.
 func (r *sdboxRepair) repairNewer(ctx context.Context, path string) error {
 	a := r.files[path]
 	now, err := r.read(ctx, a)
@@ -149,10 +149,14 @@ func (r *sdboxRepair) repairNewer(ctx context.Context, path string) error {
 	return nil
 }
 
-// repairRenamed takes a suffix off an intact file, unless the account has the message in another one.
-func (r *sdboxRepair) repairRenamed(ctx context.Context, path string) error {
+func withoutSuffix(path string) string {
 	uid, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(path), maildir.SdboxPrefix), ".")
-	a, name := r.files[path], filepath.Join(filepath.Dir(path), maildir.SdboxPrefix+uid)
+	return filepath.Join(filepath.Dir(path), maildir.SdboxPrefix+uid)
+}
+
+// repairRenamed takes a suffix off an intact file, unless the account or the trash has the message in another one.
+func (r *sdboxRepair) repairRenamed(ctx context.Context, path string) error {
+	a, name := r.files[path], withoutSuffix(path)
 	if r.tree.paths[path] || !maildir.IsDboxFile(name) || r.earlier(name, a) != nil {
 		return nil
 	}
@@ -164,11 +168,15 @@ func (r *sdboxRepair) repairRenamed(ctx context.Context, path string) error {
 	} else if strings.HasSuffix(path, dboxfile.BrokenSuffix) { // its text was changed
 		return nil
 	}
-	if present, err := r.hasCopy(ctx, now); present || err != nil {
+	if _, taken := r.files[name]; taken {
+		return nil
+	} else if was, err := r.originalOf(ctx, name, now); err != nil || was.isIntact() && was.attr.Ino != a.Ino {
+		return err
+	} else if present, err := r.hasCopy(ctx, now); present || err != nil {
 		return err
 	}
 	r.files[name] = a
-	r.repaired(name, r.renameTo(path, name))
+	r.repaired(name, r.moveFile(path, name))
 	return nil
 }
 
@@ -200,13 +208,6 @@ func (r *sdboxRepair) hasCopy(ctx context.Context, of sdboxFile) (bool, error) {
 		}
 	}
 	return false, nil
-}
-
-func (r *sdboxRepair) renameTo(path, to string) error {
-	if r.DryRun {
-		return nil
-	}
-	return errors.Join(rename(r.mount, path, to), syncDirs(r.mount, filepath.Dir(path)))
 }
 
 func (c *Comparison) hasSameBytes(ctx context.Context, live objstore.Attr, f *merge.File) (bool, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/onmount"
@@ -37,6 +38,7 @@ func (r *sdboxRepair) read(ctx context.Context, a objstore.Attr) (sdboxFile, err
 }
 
 // sdboxOriginals has the first intact file that the trash has received since the snapshot, for each message and each name.
+// Otherwise it has the backup copy that a script has left.
 type sdboxOriginals struct {
 	byGUID map[string]sdboxFile
 	byName map[entryName]sdboxFile
@@ -54,16 +56,30 @@ func (r *sdboxRepair) originalOf(ctx context.Context, path string, now sdboxFile
 			return sdboxFile{}, err
 		}
 	}
-	if now.isIntact() {
-		return r.originals.byGUID[now.GUID()], nil
+	if len(r.originals.byName) == 0 {
+		return sdboxFile{}, nil
 	}
 	dir, err := onmount.Lstat(filepath.Dir(path))
-	return r.originals.byName[entryName{dir.Ino, filepath.Base(path)}], err
+	if named := r.originals.byName[entryName{dir.Ino, filepath.Base(path)}]; !now.isIntact() || now.HasGarbledGUIDOf(named.Record) {
+		return named, err
+	}
+	return r.originals.byGUID[now.GUID()], nil
 }
 
 func (r *sdboxRepair) readOriginals(ctx context.Context) (*sdboxOriginals, error) {
 	o := &sdboxOriginals{map[string]sdboxFile{}, map[entryName]sdboxFile{}}
-	for _, e := range slices.Backward(r.Trash) {
+	deleted := slices.Clone(r.Trash)
+	for path, a := range r.files {
+		name := withoutSuffix(path)
+		if now, replaced := r.files[name]; replaced && a.Mtime < now.Mtime && !strings.HasSuffix(path, dboxfile.BrokenSuffix) {
+			dir, err := onmount.Lstat(filepath.Dir(path))
+			if err != nil {
+				return nil, err
+			}
+			deleted = append(deleted, objstore.TrashEntry{Parent: dir.Ino, Name: filepath.Base(name), Attr: a})
+		}
+	}
+	for _, e := range slices.Backward(deleted) {
 		if !maildir.IsMessage(maildir.DboxMails, e.Name) {
 			continue
 		}

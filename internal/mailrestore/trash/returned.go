@@ -122,8 +122,9 @@ func isInItsFolderAs(f *merge.File, c *liveCopy) bool {
 // standsFor reports whether a copy in another folder is the deleted message itself. A deleted folder
 // gets back the messages that the user also had elsewhere.
 func (p *origin) standsFor(c *liveCopy, f *merge.File) bool {
+	trashCounts := p.ForRollback && c.entry == nil
 	switch {
-	case c.folder == f.Folder().Path || f.Path() == p.Path || mailmerge.IsTrashFolder(p.tree.Top.Path, c.folder):
+	case c.folder == f.Folder().Path || f.Path() == p.Path || mailmerge.IsTrashFolder(p.tree.Top.Path, c.folder) && !trashCounts:
 		return false
 	case !f.WentWithDir && slices.ContainsFunc(p.twins.of(f), func(twin *merge.File) bool { return twin.Folder().Path == c.folder && expungedTogether(f, twin) }):
 		return false
@@ -202,6 +203,7 @@ func (p *origin) liveCopies(ctx context.Context, files []*merge.File, renamed *l
 // It takes those files out of the listing, because they stand for no message, and likewise a namesake with another text.
 func (p *origin) findBadCopies(ctx context.Context, files []*merge.File, listing *mailmerge.Listing) error {
 	inventory, bad := mailmerge.NewInventory(p.Comparer, p.Account, merge.OffersOf(files), listing.Messages), map[*mailmerge.Live]bool{}
+	inventory.TrashCounts = p.ForRollback
 	files = slices.DeleteFunc(slices.Clone(files), func(f *merge.File) bool {
 		return !f.IsMessage() || f.WentWithDir || p.To.IsSet() || !p.ToOwner || len(inventory.Named(f.Name)) == 0
 	})

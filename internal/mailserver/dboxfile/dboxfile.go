@@ -40,7 +40,10 @@ func BrokenName(name string, ino uint64) string { return fmt.Sprint(name, ".", i
 
 var (
 	headerLine = regexp.MustCompile(`^[12] M1e[ -~]*\n`)
-	leadLine   = regexp.MustCompile(`^` + recordMark + `[ 0-9A-Fa-f]{8} 0000([0-9A-Fa-f]{12})\n$`)
+	// metadataLine requires hexadecimal values for the date and the sizes. Dovecot cannot fetch a message with others.
+	metadataLine = regexp.MustCompile(`^(?:[RVZ][0-9A-Fa-f]+\n$|[ A-QS-UW-Y])`)
+	noDigit      = regexp.MustCompile(`\D`)
+	leadLine     = regexp.MustCompile(`^` + recordMark + `[ 0-9A-Fa-f]{8} 0000([0-9A-Fa-f]{12})\n$`)
 )
 
 // Record is an intact message.
@@ -63,6 +66,13 @@ func (r Record) value(key string) string {
 
 // GUID identifies the message across copies and moves.
 func (r Record) GUID() string { return r.value(keyGUID) }
+
+// HasGarbledGUIDOf reports whether the GUID has the digits of an earlier record's, but other letters. A script that changes digits
+// destroys the record. Two messages of one process can differ in the same way, so the records must have the same place.
+func (r Record) HasGarbledGUIDOf(earlier Record) bool {
+	shape := func(r Record) string { return noDigit.ReplaceAllString(r.GUID(), "_") }
+	return r.GUID() != earlier.GUID() && shape(r) == shape(earlier)
+}
 
 // Folder returns the directory of the folder that first had the message, relative to that of all folders.
 func (r Record) Folder() string { return r.value(keyFolder) }
@@ -164,7 +174,7 @@ func recordAt(file io.ReaderAt, offset int64) (Record, error) {
 		case line == "\n" && r.GUID() != "":
 			r.Size = end - offset
 			return r, nil
-		case line[0] != ' ' && (line[0] < 'A' || line[0] > 'Z'):
+		case !metadataLine.MatchString(line):
 			return Record{}, nil
 		}
 		r.metadata = append(r.metadata, strings.TrimSuffix(line, "\n"))

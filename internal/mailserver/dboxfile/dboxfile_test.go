@@ -40,6 +40,7 @@ func TestScan(t *testing.T) {
 		"shifted":             {header[8:] + a + b, "a b", false},
 		"truncated":           {header + a + b[:len(b)-1], "a", false},
 		"longer text":         {header + strings.Replace(a, "one", "other", 1) + b, "b", false},
+		"garbled date":        {header + strings.Replace(a, "R6b", "R6o", 1) + b, "b", false},
 		"no GUID":             {header + record("", "one\n") + b, "b", false},
 		"quoted in a text":    {header + record("a", b), "a", true},
 		"across two searches": {header + strings.Repeat("\x00", searchSize-1) + a, "a", false},

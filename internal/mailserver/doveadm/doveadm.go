@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailserver/dovecot"
@@ -81,10 +82,15 @@ func (d Runner) Status(ctx context.Context, fields string, wanted func(name stri
 	return d.Run(ctx, "mailbox status", args...)
 }
 
+// timeToFinish delays the end of an interrupted doveadm, which the terminal's signals do not reach.
+// It would leave lock files, for which Dovecot waits several minutes.
+const timeToFinish = 3 * time.Second
+
 func (d Runner) run(ctx context.Context, out io.Writer, format, command string, args ...string) error {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "doveadm", slices.Concat(d.options, []string{"-f", format}, strings.Fields(command), d.user, []string{"--"}, args)...)
-	cmd.Stderr, cmd.Env, cmd.SysProcAttr = &stderr, d.env, &syscall.SysProcAttr{Credential: d.owner}
+	cmd.Stderr, cmd.Env, cmd.SysProcAttr = &stderr, d.env, &syscall.SysProcAttr{Credential: d.owner, Setpgid: true}
+	cmd.Cancel, cmd.WaitDelay = func() error { return nil }, timeToFinish
 	cmd.Stdout, cmd.ExtraFiles = out, d.Locks
 	if d.owner != nil {
 		cmd.Dir = "/"

@@ -101,7 +101,7 @@ func (m *merger) deletedBefore(entries []objstore.TrashEntry) func(objstore.Ino,
 // emptyBin returns the mail that was deleted since the requested time. The files of an mdbox would not fit its live indexes.
 func (m *merger) emptyBin(ctx context.Context, bin *trash.Mount, mdboxes []string, missing bool) ([]merge.Item, error) {
 	r, err := bin.Restore(ctx, merge.RestoreOptions{
-		Period: merge.Period{Since: m.r.opt.At}, Except: mdboxes, SameOwner: m.SameOwner, NoReplaced: true, DryRun: m.DryRun, DovecotConf: m.DovecotConf, Progress: noProgress,
+		Period: merge.Period{Since: m.r.opt.At}, Except: mdboxes, SameOwner: m.SameOwner, ForRollback: true, DryRun: m.DryRun, DovecotConf: m.DovecotConf, Progress: noProgress,
 	})
 	if errors.Is(err, objstore.NotFound) && missing {
 		return nil, nil
