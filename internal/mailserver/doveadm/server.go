@@ -39,6 +39,9 @@ type Server struct {
 	once       sync.Once
 	err        error
 	globalKeys bool // of mail_crypt
+
+	lastAccount string // a restore asks for its user several times, and each search takes processes
+	lastUser    Runner
 }
 
 // Runs reports whether Dovecot can be asked.
@@ -60,14 +63,17 @@ func (s *Server) User(ctx context.Context, account string) (*User, error) {
 	if !s.Runs(ctx) {
 		return nil, s.err
 	}
-	d, err := Live(ctx, s.Conf, account, account)
-	if exitCode(err) == exitNoUser {
-		err = errNoUser
+	if s.lastAccount != account {
+		d, err := Live(ctx, s.Conf, account, account)
+		if exitCode(err) == exitNoUser {
+			err = errNoUser
+		}
+		if err != nil {
+			return nil, err
+		}
+		s.lastAccount, s.lastUser = account, d
 	}
-	if err != nil {
-		return nil, err
-	}
-	return &User{Runner: d, globalKeys: s.globalKeys, dirs: map[string]string{"INBOX": d.inbox}}, nil
+	return &User{Runner: s.lastUser, globalKeys: s.globalKeys, dirs: map[string]string{"INBOX": s.lastUser.inbox}}, nil
 }
 
 // doveconf returns the output of that program.
