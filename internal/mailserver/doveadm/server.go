@@ -40,6 +40,7 @@ type Server struct {
 	err        error
 	globalKeys bool // of mail_crypt
 
+	mu          sync.Mutex
 	lastAccount string // a restore asks for its user several times, and each search takes processes
 	lastUser    Runner
 }
@@ -63,6 +64,8 @@ func (s *Server) User(ctx context.Context, account string) (*User, error) {
 	if !s.Runs(ctx) {
 		return nil, s.err
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.lastAccount != account {
 		d, err := Live(ctx, s.Conf, account, account)
 		if exitCode(err) == exitNoUser {
