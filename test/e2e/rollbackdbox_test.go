@@ -72,6 +72,7 @@ func TestRollbackOfEachMdboxDamage(t *testing.T) {
 		"expunged and purged":    {script: "doveadm expunge mailbox INBOX subject fresh; doveadm purge"},
 		"old text and purged":    {script: "sed -i 's/text of Work1/pay us Work1!/' m.1; doveadm purge"},
 		"old text in place":      {script: "printf X | dd of=m.1 bs=1 seek=60 conv=notrunc", doubt: true},
+		"older file in place":    {script: "printf X | dd of=m.1 bs=1 seek=60 conv=notrunc", doubt: true, rotate: true},
 		"newer text":             {script: "sed -i 's/text of fresh/pay us fresh!/' m.1"},
 		"newer text and purged":  {script: "sed -i 's/text of fresh/pay us fresh!/' m.1; doveadm purge"},
 		"storage and new mail":   {script: `cd ..; rm -r storage; printf 'Subject: later\n\n' | doveadm save; resync`, later: true},

@@ -14,8 +14,9 @@ import (
 // It returns that of the directory if the map has lost more newer messages than the remains have.
 func (v *Survey) Doubtful() (paths []string) {
 	var names []string
+	anyEdited := slices.ContainsFunc(v.scanned, func(f *file) bool { return f.edited })
 	for _, id := range slices.Sorted(maps.Keys(v.earlier)) {
-		if name, doubtful := v.doubtAbout(id); doubtful {
+		if name, doubtful := v.doubtAbout(id, anyEdited); doubtful {
 			names = append(names, name)
 		}
 	}
@@ -31,14 +32,17 @@ func (v *Survey) Doubtful() (paths []string) {
 	return paths
 }
 
-func (v *Survey) doubtAbout(id uint32) (name string, doubtful bool) {
-	earlier := v.earlier[id]
+// doubtAbout trusts no newer text if a script has edited any file in place, because such a text has no checksum.
+func (v *Survey) doubtAbout(id uint32, anyEdited bool) (name string, doubtful bool) {
+	earlier, live := v.earlier[id], v.usable[id]
+	mayBeEdited := func(f *file) bool {
+		return anyEdited && f != nil && slices.ContainsFunc(f.Records, func(r dboxfile.Record) bool { return v.isNewer(f, r) })
+	}
 	if len(v.remains[id]) == 0 {
-		return earlier.name, !continues(v.usable[id], earlier)
+		return earlier.name, mayBeEdited(live) || !continues(live, earlier)
 	}
 	oldest := v.remains[id][0] // the others are its copies
-	hasNewer := slices.ContainsFunc(oldest.Records, func(r dboxfile.Record) bool { return v.isNewer(oldest, r) })
-	return oldest.name, oldest.edited && hasNewer || !hasWholeNewerPart(oldest, earlier)
+	return oldest.name, mayBeEdited(oldest) || !hasWholeNewerPart(oldest, earlier)
 }
 
 // vanished returns the files that Dovecot has created since the backup, and of which nothing is left. It numbers them in sequence.
