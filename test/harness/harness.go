@@ -57,6 +57,9 @@ func Start(t testing.TB, o Options) *Node {
 	n.args = slices.Concat(store, o.Args, []string{n.Mount})
 	t.Cleanup(n.cleanup)
 	n.Restart()
+	if o.Binary == "" { // a restored store skips UIDs through its mount before it is ready
+		n.proc.Await("the mount is ready", func() bool { return strings.Contains(n.Log(), "msg=serving") })
+	}
 	return n
 }
 
