@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -13,15 +14,21 @@ import (
 )
 
 // rollbackScripts run in a mail location. The function each runs a command for every mail file.
+// At a login, Dovecot renames one of two Maildir files with the same unique name.
 var rollbackScripts = map[string]string{
-	"sed with backups":  `each sed -i.bak s/text/TEXT/`,
-	"sed twice":         `each sed -i s/text/TEXT/; each sed -i s/TEXT/NEXT/`,
-	"sed and a move":    `each sed -i s/text/TEXT/; doveadm move Trash mailbox INBOX subject old`,
-	"sed of metadata":   `each sed -i s/b/B/g`,
-	"gzip":              `each gzip`,
-	"a suffix of flags": `each sh -c 'mv "$0" "$0.CRYPT"'`,
-	"changed copies":    `each sh -c 'sed s/text/TEXT/ "$0" >"$0.new"'`,
-	"garbled copies":    `each sh -c 'tr a-z n-za-m <"$0" >"$0.locked"; rm "$0"'`,
+	"sed with backups":            `each sed -i.bak s/text/TEXT/`,
+	"sed of the backups":          `each sed -i.bak s/text/TEXT/; each sed -i.bak s/of/OF/`,
+	"sed and deleted backups":     `each sh -c 'sed -i.bak s/text/TEXT/ "$0"; rm "$0.bak"'`,
+	"sed and a login":             `each sed -i.bak s/example.net/example.community/; login`,
+	"renamed backups and a login": `each sh -c 'sed -i.old s/text/TEXT/ "$0"; mv "$0.old" "$0.bak"'; login`,
+	"changed copies and a login":  `each sh -c 'sed s/text/TEXT/ "$0" >"$0.new"'; login`,
+	"sed twice":                   `each sed -i s/text/TEXT/; each sed -i s/TEXT/NEXT/`,
+	"sed and a move":              `each sed -i s/text/TEXT/; doveadm move Trash mailbox INBOX subject old`,
+	"sed of metadata":             `each sed -i s/b/B/g`,
+	"gzip":                        `each gzip`,
+	"a suffix of flags":           `each sh -c 'mv "$0" "$0.CRYPT"'`,
+	"changed copies":              `each sh -c 'sed s/text/TEXT/ "$0" >"$0.new"'`,
+	"garbled copies":              `each sh -c 'tr a-z n-za-m <"$0" >"$0.locked"; rm "$0"'`,
 }
 
 func TestRollbackOfScriptsInMaildir(t *testing.T) { rollBackScripts(t, "maildir") }
@@ -37,36 +44,68 @@ func TestRollbackOfScriptsInMdbox(t *testing.T) {
 }
 
 func rollBackScripts(t *testing.T, format string) {
-	const prelude = `cd "$1"; conf=$2 user=$3
-		doveadm() { name=$1; shift; command doveadm -c "$conf" "$name" -u "$user" "$@"; }
-		each() { files=$(find . -type f \( -name '[mu].[0-9]*' -o -path '*/cur/*' -o -path '*/new/*' \)); for f in $files; do "$@" "$f"; done; }
-	`
 	s := newBackedUpSiteWithTrash(t)
 	for name, script := range rollbackScripts {
-		t.Run(name, func(t *testing.T) {
-			u := newLayoutUser(t, s.site, "mail_location = "+format+":~/mail")
-			add := func(subjects ...string) []string {
-				for _, subject := range subjects {
-					ok(t, "APPEND", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return appendMessage(c, note(subject)) }))
-				}
-				u.doveadm(t, "flags", "add", "-u", u.name, `\Seen`, "subject", "seen")
-				v, err := viewAccount(t.Context(), u.dovecot, u.name)
-				ok(t, "reading the account", err)
-				return v.messages
-			}
-			u.doveadm(t, "mailbox", "create", "-u", u.name, "Trash")
-			add("old seen", "old")
-			s.backUp(t)
-			args := s.command("rollback", "--yes", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
-			want := add("fresh seen", "fresh")
-			must(t, 0, "sh", "-ec", prelude+script, "sh", u.home+"/mail", u.conf, u.name)
+		t.Run(name, func(t *testing.T) { s.runScript(t, format, script).wantUndone(t) })
+	}
+}
+
+// The second backup file replaces the first, which the trash keeps only in a Maildir. The script also makes a dbox file's header older.
+func TestRollbackOfReplacedBackupFiles(t *testing.T) {
+	const script = `each sh -c 'sed -i.bak -e "s/text of fresh/TEXT of fresh/" -e "s/^2 M1e C......../2 M1e C60000000/" "$0"; sed -i.bak s/TEXT/NEXT/ "$0"'`
+	s := newBackedUpSiteWithTrash(t)
+	t.Run("maildir", func(t *testing.T) { s.runScript(t, "maildir", script).wantUndone(t) })
+	for _, format := range []string{"sdbox", "mdbox"} {
+		t.Run(format, func(t *testing.T) {
+			a := s.runScript(t, format, script)
 			for range 2 {
-				out := harness.Run(t, args...)
-				if got := add(); !slices.Equal(got, want) {
-					t.Fatalf("the user has\n%s\nwant\n%s\nafter:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"), out)
-				}
+				wantOutput(t, true, "no earlier copy", a.rollback...)
 			}
 		})
+	}
+}
+
+// scriptedAccount has received mail before and after a backup, and a script has then run in it.
+type scriptedAccount struct {
+	rollback []string // the command's arguments
+	want     []string
+	view     func() []string
+}
+
+func (s *backedUpSite) runScript(t *testing.T, format, script string) scriptedAccount {
+	const prelude = `cd "$1"; conf=$2 user=$3
+		doveadm() { name=$1; shift; command doveadm -c "$conf" "$name" -u "$user" "$@"; }
+		login() { if [ -d cur ]; then doveadm force-resync INBOX 2>&1 | grep 'Fixed a duplicate'; fi; }
+		each() { files=$(find . -type f \( -name '[mu].[0-9]*' -o -path '*/cur/*' -o -path '*/new/*' \)); for f in $files; do "$@" "$f"; done; }
+		if [ -d cur ]; then mv new/*:2,S cur; fi
+	`
+	u := newLayoutUser(t, s.site, "mail_location = "+format+":~/mail")
+	add := func(subjects ...string) []string {
+		for _, subject := range subjects {
+			text := fmt.Appendf(nil, "Message-ID: <%x@example.net>\r\nDate: 6 Jan 2027 14:00 +0000\r\n%s", subject, note(subject))
+			ok(t, "APPEND", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return appendMessage(c, text) }))
+		}
+		u.doveadm(t, "flags", "add", "-u", u.name, `\Seen`, "subject", "seen")
+		v, err := viewAccount(t.Context(), u.dovecot, u.name)
+		ok(t, "reading the account", err)
+		return v.messages
+	}
+	u.doveadm(t, "mailbox", "create", "-u", u.name, "Trash")
+	add("old seen", "old")
+	s.backUp(t)
+	a := scriptedAccount{view: func() []string { return add() }}
+	a.rollback = s.command("rollback", "--yes", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
+	a.want = add("fresh seen", "fresh")
+	must(t, 0, "sh", "-ec", prelude+script, "sh", u.home+"/mail", u.conf, u.name)
+	return a
+}
+
+func (a scriptedAccount) wantUndone(t *testing.T) {
+	for range 2 {
+		out := harness.Run(t, a.rollback...)
+		if got := a.view(); !slices.Equal(got, a.want) {
+			t.Fatalf("the user has\n%s\nwant\n%s\nafter:\n%s", strings.Join(got, "\n"), strings.Join(a.want, "\n"), out)
+		}
 	}
 }
 

@@ -59,34 +59,6 @@ func extends(name, message string) bool {
 	return ParseName(name).GainedSuffix(ParseName(message)) || slices.Contains(stems(name), nameKey(message))
 }
 
-// ScriptCopies takes the files of one folder. For each that has the name of another and an extension, it returns that other one.
-func ScriptCopies(paths []string) map[string]string {
-	messages, copies := map[string]string{}, map[string]string{}
-	for _, file := range paths {
-		if name := path.Base(file); !ParseName(name).GainedSuffix(Name{}) {
-			messages[nameKey(name)] = file
-		}
-	}
-	for _, file := range paths {
-		name := path.Base(file)
-		for _, key := range append([]string{nameKey(name)}, stems(name)...) { // the shortest counts
-			if message, found := messages[key]; found && extends(name, path.Base(message)) {
-				copies[file] = message
-			}
-		}
-	}
-	return copies
-}
-
-// WithoutExtension returns the unique name of a file that extends the name of a message. It keeps the file's own sizes.
-func WithoutExtension(name, message string) string {
-	unique := maildir.UniqueName(name)
-	for nameKey(unique) != nameKey(message) && path.Ext(unique) != "" {
-		unique = strings.TrimSuffix(unique, path.Ext(unique))
-	}
-	return unique
-}
-
 // Identity returns the part of a message's name that neither its flags nor ReturningName change.
 func Identity(name string) string { return restoreMark.ReplaceAllString(maildir.UniqueName(name), "") }
 
@@ -102,6 +74,9 @@ func stems(name string) (keys []string) {
 		}
 	}
 }
+
+// Keys identifies the messages of which a file may be a version: that of its name, and then those whose names it extends.
+func Keys(name string) []string { return append([]string{nameKey(name)}, stems(name)...) }
 
 // MayBeUploads reports whether two files with equal time and contents look like separate uploads of one message,
 // as a migration makes for each label. Those have a past time in whole seconds, and the same size fields
@@ -158,7 +133,7 @@ func (r Replacements) Add(name string, a objstore.Attr) {
 
 // Has reports whether a file is a bad copy that was replaced.
 func (r Replacements) Has(f File) bool {
-	return slices.ContainsFunc(append(stems(f.Name), nameKey(f.Name)), func(key string) bool {
+	return slices.ContainsFunc(Keys(f.Name), func(key string) bool {
 		a, found := r[ReplacementName(&Live{Attr: f.Attr}, key)]
 		return found && !LooksAlike(a, f.Attr)
 	})

@@ -32,11 +32,16 @@ func (v *Survey) Doubtful() (paths []string) {
 	return paths
 }
 
-// doubtAbout trusts no newer text if a script has edited any file in place, because such a text has no checksum.
+// doubtAbout trusts no newer text if a script has edited any file in place, or has left only its copy of this one,
+// because such a text has no checksum.
 func (v *Survey) doubtAbout(id uint32, anyEdited bool) (name string, doubtful bool) {
 	earlier, live := v.earlier[id], v.usable[id]
 	mayBeEdited := func(f *file) bool {
-		return anyEdited && f != nil && slices.ContainsFunc(f.Records, func(r dboxfile.Record) bool { return v.isNewer(f, r) })
+		if f == nil {
+			return false
+		}
+		isCopy := f.attr.Ino != earlier.attr.Ino && f.IsCopy(f.attr.Atime)
+		return (anyEdited || isCopy) && slices.ContainsFunc(f.Records, func(r dboxfile.Record) bool { return v.isNewer(f, r) })
 	}
 	if len(v.remains[id]) == 0 {
 		return earlier.name, mayBeEdited(live) || !continues(live, earlier)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"mime"
 	"net/mail"
+	"strings"
 
 	"golang.org/x/text/encoding/htmlindex"
 
@@ -45,20 +46,42 @@ func (it *Item) readHeader(ctx context.Context) {
 	}
 }
 
-// parseHeader reads the start of a message, which Dovecot may have compressed.
+// parseHeader returns the decoded sender and subject.
 func parseHeader(start []byte) (from, subject string, err error) {
+	header, err := headerOf(start)
+	return decodeHeader(header.Get("From")), decodeHeader(header.Get("Subject")), err
+}
+
+// headerOf reads the start of a message, which Dovecot may have compressed.
+func headerOf(start []byte) (mail.Header, error) {
 	if wrapping := mailmerge.Wrapping(string(start)); wrapping != "" {
-		return "", "", errors.New("the mail server has " + wrapping)
+		return nil, errors.New("the mail server has " + wrapping)
 	}
 	text, err := mailmerge.Decompress(bytes.NewReader(start))
 	if err != nil {
-		return "", "", errNoHeader
+		return nil, errNoHeader
 	}
 	message, err := mail.ReadMessage(io.LimitReader(text, maxHeader))
 	if err != nil {
-		return "", "", errNoHeader
+		return nil, errNoHeader
 	}
-	return decodeHeader(message.Header.Get("From")), decodeHeader(message.Header.Get("Subject")), nil
+	return message.Header, nil
+}
+
+// DeliveryOf identifies one delivery of a message, also after a script has replaced a domain in it: by the Message-ID
+// up to its @, or else the subject, and by the times of its sending and of each hop. It returns "" without a date.
+func DeliveryOf(ctx context.Context, f mailmerge.File) (string, error) {
+	start, err := f.Text(ctx, maxStart)
+	header, _ := headerOf([]byte(start))
+	if err != nil || header.Get("Date") == "" {
+		return "", err
+	}
+	id, _, _ := strings.Cut(header.Get("Message-ID"), "@")
+	parts := []string{cmp.Or(id, header.Get("Subject")), header.Get("Date")}
+	for _, hop := range header["Received"] {
+		parts = append(parts, hop[strings.LastIndex(hop, ";")+1:])
+	}
+	return strings.Join(parts, "\n"), nil
 }
 
 // decodeHeader decodes encoded words, or returns the value as it is if that fails.

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
 )
@@ -109,21 +108,31 @@ func (r *Restore) leavesBehind(f *File) bool {
 	return r.ForRollback && f.wasReplaced()
 }
 
-// withoutEdits keeps the oldest text of each message that was replaced several times, as by sed -i.
+// withoutEdits keeps the oldest text of each message that was replaced several times, as by sed -i or sed -i.bak.
 func withoutEdits(files []*File) []*File {
 	type message struct {
 		folder *Dir
-		name   string
+		key    string
 	}
-	oldest, keyOf := map[message]int64{}, func(f *File) message { return message{f.Folder(), maildir.UniqueName(f.Name)} }
+	versions := map[message][]*File{} // also those with an extension
 	for _, f := range files {
-		if f.IsMessage() {
-			oldest[keyOf(f)] = min(cmp.Or(oldest[keyOf(f)], f.Attr.Mtime), f.Attr.Mtime)
+		if f.IsMessage() && mailmerge.IsDeliveryName(f.Name) {
+			for _, key := range mailmerge.Keys(f.Name) {
+				versions[message{f.Folder(), key}] = append(versions[message{f.Folder(), key}], f)
+			}
 		}
 	}
-	return slices.DeleteFunc(files, func(f *File) bool {
-		return f.IsMessage() && f.Attr.Mtime > oldest[keyOf(f)] && mailmerge.IsDeliveryName(f.Name)
-	})
+	edits := map[*File]bool{}
+	for m, group := range versions {
+		if !slices.ContainsFunc(group, func(f *File) bool { return mailmerge.Keys(f.Name)[0] == m.key }) { // no file has that very name
+			continue
+		}
+		oldest := slices.MinFunc(group, func(a, b *File) int { return cmp.Compare(a.Attr.Mtime, b.Attr.Mtime) })
+		for _, f := range group {
+			edits[f] = edits[f] || f.Attr.Mtime > oldest.Attr.Mtime
+		}
+	}
+	return slices.DeleteFunc(files, func(f *File) bool { return edits[f] })
 }
 
 // wasReplaced reports whether a dbox folder that was never removed has another file of this name.

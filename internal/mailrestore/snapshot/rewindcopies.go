@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,13 +12,24 @@ import (
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/internal/mailserver/dboxfile"
+	"pillarbox/objstore"
 )
 
-// dropScriptCopies leaves one file where a script has put a second beside a Maildir message, as sed -i.bak does.
-// Dovecot would show both. The older text stays. The other file goes to the folder's own directory, because
-// the next rollback would return it from the trash.
+// DropReturnedCopies follows a restore from the trash, which may have had a script's copies or their originals.
+func (s *Snapshot) DropReturnedCopies(ctx context.Context, m *merge.Mount) error {
+	t, err := s.readTree(ctx, m)
+	if err != nil {
+		return err
+	}
+	return (&Comparison{tree: t, mount: m}).dropScriptCopies(ctx)
+}
+
+// dropScriptCopies leaves one file where a script has put others beside a Maildir message, as sed -i.bak does.
+// Dovecot would show them all. The oldest text stays. The other files go to the folder's own directory, because
+// the next rollback would return them from the trash.
 func (c *Comparison) dropScriptCopies(ctx context.Context) error {
 	var folders []string
 	for _, d := range c.tree.live {
@@ -25,22 +37,68 @@ func (c *Comparison) dropScriptCopies(ctx context.Context) error {
 			folders = append(folders, filepath.Dir(d.Path))
 		}
 	}
-	comparer := mailmerge.NewComparer(c.mount.Contents, c.mount.Contents)
+	s := newScriptCopies(c)
 	for _, folder := range slices.Sorted(slices.Values(folders)) {
-		paths, err := messagePaths(folder)
+		copies, err := s.in(ctx, folder)
 		if err != nil {
-			return err
+			return fmt.Errorf("%q: %w", folder, err)
 		}
-		copies := mailmerge.ScriptCopies(paths)
-		for _, path := range slices.Sorted(maps.Keys(copies)) {
-			if c.tree.paths[path] {
-				continue
-			} else if err := c.keepOlder(ctx, comparer, copies[path], path); err != nil && !onmount.IsMissing(err) {
-				return fmt.Errorf("%q: %w", path, err)
+		for _, message := range slices.Sorted(maps.Keys(copies)) {
+			if err := s.keepOldest(ctx, message, copies[message]); err != nil {
+				return fmt.Errorf("%q: %w", message, err)
 			}
 		}
 	}
 	return nil
+}
+
+// scriptCopies has the state of dropScriptCopies.
+type scriptCopies struct {
+	*Comparison
+	names   map[string]bool              // of the snapshot's messages, without flags
+	inodes  map[objstore.Ino]*merge.File // the snapshot's messages
+	moved   map[objstore.Ino]bool        // the trash has an earlier name of these files
+	deleted map[string][]objstore.Attr   // the texts that the trash will return, by mailmerge.Keys
+}
+
+func newScriptCopies(c *Comparison) *scriptCopies {
+	s := &scriptCopies{c, map[string]bool{}, map[objstore.Ino]*merge.File{}, map[objstore.Ino]bool{}, map[string][]objstore.Attr{}}
+	for _, f := range c.tree.Files {
+		if f.IsMessage() {
+			s.names[maildir.UniqueName(f.Name)], s.inodes[f.Ino] = true, f
+		}
+	}
+	r := c.tree.snapshot.Rewind
+	for _, e := range r.Trash {
+		if s.moved[e.Ino] = true; r.Deleted(e.Ino, e.Name) || !mailmerge.IsDeliveryName(e.Name) {
+			continue
+		}
+		for _, key := range mailmerge.Keys(e.Name) {
+			s.deleted[key] = append(s.deleted[key], e.Attr)
+		}
+	}
+	return s
+}
+
+// in returns the paths of a folder's copies, by those of their messages.
+func (s *scriptCopies) in(ctx context.Context, folder string) (map[string][]string, error) {
+	paths, err := messagePaths(folder)
+	if err != nil {
+		return nil, err
+	}
+	messages := mailmerge.ScriptCopies(paths)
+	renamed, err := s.renamedByDovecot(ctx, paths)
+	if err != nil {
+		return nil, err
+	}
+	copies := map[string][]string{}
+	for _, path := range paths {
+		message := cmp.Or(messages[path], messages[renamed[path]], renamed[path])
+		if message != "" && !s.tree.paths[path] {
+			copies[message] = append(copies[message], path)
+		}
+	}
+	return copies, nil
 }
 
 func messagePaths(folder string) (paths []string, _ error) {
@@ -58,33 +116,62 @@ func messagePaths(folder string) (paths []string, _ error) {
 	return paths, nil
 }
 
-// keepOlder takes a message, and the file whose name has an extension.
-func (c *Comparison) keepOlder(ctx context.Context, comparer *mailmerge.Comparer, path, extended string) error {
-	r := c.tree.snapshot.Rewind
-	plain, err := onmount.Lstat(path)
-	other, failed := onmount.Lstat(extended)
-	if err := errors.Join(err, failed); err != nil {
+// keepOldest leaves the message's own file if the trash has an older text, which will replace that.
+func (s *scriptCopies) keepOldest(ctx context.Context, message string, copies []string) error {
+	versions, err := statAll(append([]string{message}, copies...))
+	if err != nil || len(versions) == 0 || versions[0].Path != message { // the user has just moved it
 		return err
 	}
-	bad := &mailmerge.Live{Path: path, Attr: plain}
-	equal, doubt, err := comparer.Equal(ctx, other, bad)
-	if err := errors.Join(doubt, err); err != nil {
-		return err
+	own := versions[0]
+	kept := slices.MinFunc(versions, func(a, b *mailmerge.Live) int { return cmp.Compare(a.Attr.Mtime, b.Attr.Mtime) })
+	if kept != own {
+		equal, doubt, err := mailmerge.NewComparer(s.mount.Contents, s.mount.Contents).Equal(ctx, kept.Attr, own)
+		if err := errors.Join(doubt, err); err != nil {
+			return err
+		} else if equal || s.hasOlderInTrash(message, kept) {
+			kept = own
+		}
 	}
-	setAside := func(from string, ino uint64) error {
-		return c.moveFile(from, filepath.Join(bad.Folder(), dboxfile.BrokenName(filepath.Base(from), ino)))
+	r := s.tree.snapshot.Rewind
+	for _, l := range versions[1:] {
+		if l != kept {
+			r.report(Change{Action: Removed, Path: l.Path}, s.setAside(l))
+		}
 	}
-	if equal || other.Mtime >= plain.Mtime {
-		r.report(Change{Action: Removed, Path: extended}, setAside(extended, uint64(other.Ino)))
-		return nil
+	if kept != own {
+		r.report(Change{Action: Repaired, Path: message}, s.promote(kept, own))
 	}
-	name := mailmerge.ParseName(filepath.Base(path))
-	name.Unique = mailmerge.ReplacementName(bad, mailmerge.WithoutExtension(filepath.Base(extended), filepath.Base(path)))
-	if err = setAside(path, uint64(plain.Ino)); err == nil {
-		err = c.moveFile(extended, filepath.Join(filepath.Dir(path), name.String()))
-	}
-	r.report(Change{Action: Repaired, Path: path}, err)
 	return nil
+}
+
+func (s *scriptCopies) hasOlderInTrash(message string, than *mailmerge.Live) bool {
+	return slices.ContainsFunc(s.deleted[mailmerge.Keys(filepath.Base(message))[0]], func(a objstore.Attr) bool { return a.Mtime < than.Attr.Mtime })
+}
+
+// promote gives a copy the place and the flags of the message's file.
+func (s *scriptCopies) promote(good, bad *mailmerge.Live) error {
+	name := mailmerge.ParseName(filepath.Base(bad.Path))
+	name.Unique = mailmerge.ReplacementName(bad, mailmerge.WithSizesOf(name.Unique, filepath.Base(good.Path)))
+	if err := s.setAside(bad); err != nil {
+		return err
+	}
+	return s.moveFile(good.Path, filepath.Join(filepath.Dir(bad.Path), name.String()))
+}
+
+func (s *scriptCopies) setAside(l *mailmerge.Live) error {
+	return s.moveFile(l.Path, filepath.Join(l.Folder(), dboxfile.BrokenName(filepath.Base(l.Path), uint64(l.Attr.Ino))))
+}
+
+// statAll leaves out the files that are gone.
+func statAll(paths []string) (files []*mailmerge.Live, _ error) {
+	for _, path := range paths {
+		if a, err := onmount.Lstat(path); err == nil {
+			files = append(files, &mailmerge.Live{Path: path, Attr: a})
+		} else if !onmount.IsMissing(err) {
+			return nil, err
+		}
+	}
+	return files, nil
 }
 
 // moveFile is a durable rename. It does nothing in a dry run.

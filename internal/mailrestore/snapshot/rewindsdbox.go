@@ -134,16 +134,22 @@ func (r *sdboxRepair) repairNewer(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	if was.isIntact() && was.attr.Ino != a.Ino {
-		if same, err := now.hasTextOf(was); same || err != nil {
+	switch hasOriginal := was.isIntact() && was.attr.Ino != a.Ino; {
+	case hasOriginal:
+		same, err := now.hasTextOf(was)
+		if err != nil {
 			return err
+		} else if !same {
+			r.replaceBad(path, func() error { return r.replace(ctx, mailmerge.File{From: r.mount.Contents, Attr: was.attr}, path) })
 		}
-		r.replaceBad(path, func() error { return r.replace(ctx, mailmerge.File{From: r.mount.Contents, Attr: was.attr}, path) })
-	} else if !now.isIntact() {
+		if was.edited { // the trash does not keep a u.N.bak that a second one replaces
+			r.Report(Change{Action: Overwritten, Path: path})
+		}
+	case !now.isIntact():
 		r.changed = true
 		r.Report(Change{Action: Overwritten, Path: path})
 		return r.setAside(path)
-	} else if a.Mtime == a.Ctime { // Dovecot names a file after its last write, which changes the ctime
+	case now.edited, a.Mtime == a.Ctime: // Dovecot names a file after its last write, which changes the ctime
 		r.Report(Change{Action: Overwritten, Path: path})
 	}
 	return nil
@@ -189,6 +195,8 @@ func (r *sdboxRepair) reportUnlessCopy(ctx context.Context, path, name string) (
 	} else if beside {
 		if salvaged, err = r.read(ctx, a); err != nil && !objstore.Gone(err) {
 			return err
+		} else if salvaged.isIntact() && a.Mtime < r.files[path].Mtime { // an earlier rollback has put the original back
+			return nil
 		}
 	}
 	was, err := r.originalOf(ctx, name, salvaged)

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"slices"
@@ -15,7 +16,8 @@ import (
 // sdboxFile is a file of the mount or of its trash. Its record is zero unless it is an intact message.
 type sdboxFile struct {
 	dboxfile.Record
-	attr objstore.Attr
+	attr   objstore.Attr
+	edited bool // another program has written it, not Dovecot
 }
 
 func (f sdboxFile) isIntact() bool { return f.Size > 0 }
@@ -34,11 +36,11 @@ func (r *sdboxRepair) read(ctx context.Context, a objstore.Attr) (sdboxFile, err
 	if err != nil || !contents.IsIntact() || len(contents.Records) != 1 {
 		return sdboxFile{attr: a}, err
 	}
-	return sdboxFile{contents.Records[0], a}, nil
+	return sdboxFile{contents.Records[0], a, contents.IsCopy(min(a.Atime, a.Mtime))}, nil
 }
 
-// sdboxOriginals has the first intact file that the trash has received since the snapshot, for each message and each name.
-// Otherwise it has the backup copy that a script has left.
+// sdboxOriginals has the oldest intact file for each message and each name, among those that the trash has received
+// since the snapshot and the backup copies that a script has left.
 type sdboxOriginals struct {
 	byGUID map[string]sdboxFile
 	byName map[entryName]sdboxFile
@@ -79,15 +81,16 @@ func (r *sdboxRepair) readOriginals(ctx context.Context) (*sdboxOriginals, error
 			deleted = append(deleted, objstore.TrashEntry{Parent: dir.Ino, Name: filepath.Base(name), Attr: a})
 		}
 	}
+	slices.SortStableFunc(deleted, func(a, b objstore.TrashEntry) int { return cmp.Compare(a.Attr.Mtime, b.Attr.Mtime) })
 	for _, e := range slices.Backward(deleted) {
-		if !maildir.IsMessage(maildir.DboxMails, e.Name) {
+		if !strings.HasPrefix(e.Name, maildir.SdboxPrefix) || strings.HasSuffix(e.Name, dboxfile.BrokenSuffix) {
 			continue
 		}
 		f, err := r.read(ctx, e.Attr)
 		if err != nil && !objstore.Gone(err) {
 			return nil, err
 		} else if f.isIntact() {
-			o.byGUID[f.GUID()], o.byName[entryName{e.Parent, e.Name}] = f, f
+			o.byGUID[f.GUID()], o.byName[entryName{e.Parent, withoutSuffix(e.Name)}] = f, f
 		}
 	}
 	return o, nil

@@ -39,7 +39,7 @@ const BrokenSuffix = ".broken"
 func BrokenName(name string, ino uint64) string { return fmt.Sprint(name, ".", ino, BrokenSuffix) }
 
 var (
-	headerLine = regexp.MustCompile(`^[12] M1e[ -~]*\n`)
+	headerLine = regexp.MustCompile(`^[12] M1e(?: C([0-9A-Fa-f]{1,9}))?[ -~]*\n`)
 	// metadataLine requires hexadecimal values for the date and the sizes. Dovecot cannot fetch a message with others.
 	metadataLine = regexp.MustCompile(`^(?:[RVZ][0-9A-Fa-f]+\n$|[ A-QS-UW-Y])`)
 	noDigit      = regexp.MustCompile(`\D`)
@@ -100,6 +100,16 @@ type Contents struct {
 	Size    int64
 	First   int64 // where the header ends, or 0 if it is damaged
 	Records []Record
+
+	created int64 // the second that the header states, or 0
+}
+
+// maxCreation is how long Dovecot may need to create a file after it has read the clock.
+const maxCreation = time.Minute
+
+// IsCopy reports whether a file with these contents is too young to be the one that Dovecot wrote. It takes a time in nanoseconds.
+func (c Contents) IsCopy(born int64) bool {
+	return c.created != 0 && time.Unix(0, born).Sub(time.Unix(c.created, 0)) > maxCreation
 }
 
 // IntactUntil returns the end of the records that follow each other from an offset, or that offset.
@@ -119,7 +129,10 @@ func (c Contents) IsIntact() bool { return c.First > 0 && c.IntactUntil(c.First)
 func Scan(from io.ReaderAt, size int64) (Contents, error) {
 	file, c := io.NewSectionReader(from, 0, size), Contents{Size: size}
 	head, err := readAt(file, 0, 256)
-	c.First = int64(len(headerLine.Find(head)))
+	if header := headerLine.FindSubmatch(head); header != nil {
+		c.First = int64(len(header[0]))
+		c.created, _ = strconv.ParseInt(string(header[1]), 16, 64)
+	}
 	for offset := c.First; err == nil && offset < min(size, maxStart); {
 		var r Record
 		if r, err = recordAt(file, offset); r.Size > 0 {

@@ -72,6 +72,11 @@ func (m *merger) rollBack(ctx context.Context, rd *reader, e rootEntry, s *snaps
 		}
 		s.Moved, missing = false, false
 	}
+	if !missing && !m.DryRun && len(m.fromTrash) > 0 {
+		if err := m.whileLocked(ctx, s, func(ctx context.Context) error { return s.DropReturnedCopies(ctx, m.Mount) }); err != nil {
+			return err
+		}
+	}
 	return m.lockedAccount(ctx, rd, e, s, missing)
 }
 
