@@ -66,16 +66,22 @@ func (m *migration) saveHistory() error {
 func pathHash(rel string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(rel))) }
 
 // wasCopied reports whether the store has had this version of a file above the accounts.
-func (m *migration) wasCopied(rel string, from fs.FileInfo) bool {
-	return !m.Back && m.history.Copied[pathHash(rel)] == stamp(from) && m.history.Store == readAttr(m.Dst, storeAttr)
+func (m *migration) wasCopied(rel string, from fs.FileInfo) (bool, error) {
+	if m.Back || m.history.Copied[pathHash(rel)] != stamp(from) {
+		return false, nil
+	}
+	id, err := readAttr(m.Dst, storeAttr)
+	return m.history.Store == id, err
 }
 
 func (m *migration) recordCopy(rel string, from fs.FileInfo) error {
-	if m.Back || m.wasCopied(rel, from) {
-		return nil
+	if copied, err := m.wasCopied(rel, from); m.Back || copied || err != nil {
+		return err
 	}
-	id := readAttr(m.Dst, storeAttr)
-	if id == "" {
+	id, err := readAttr(m.Dst, storeAttr)
+	if err != nil {
+		return err
+	} else if id == "" {
 		id = rand.Text()
 		if err := unix.Lsetxattr(m.Dst, storeAttr, []byte(id), 0); err != nil {
 			return fmt.Errorf("mark %s as the destination: %w", m.Dst, err)

@@ -2,6 +2,7 @@ package migration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -52,21 +53,23 @@ func (c *inventory) read(ctx context.Context, dir string) error {
 			return c.read(ctx, rel)
 		case holdsMail(path):
 			c.accounts = append(c.accounts, rel)
-			c.addEntrances(path)
+			err = c.addEntrances(path)
 		case hasFiles(path):
 			c.others = append(c.others, rel)
-			c.addEntrances(path)
+			err = c.addEntrances(path)
 		}
-		return ctx.Err()
+		return errors.Join(err, ctx.Err())
 	})
 }
 
-func (c *inventory) addEntrances(account string) {
-	if origin := originOf(account); linksTo(origin, account) {
+func (c *inventory) addEntrances(account string) error {
+	origin, err := originOf(account)
+	if linksTo(origin, account) {
 		for dir := origin; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 			c.entrances[dir] = true
 		}
 	}
+	return err
 }
 
 func (c *inventory) addLink(rel string) {

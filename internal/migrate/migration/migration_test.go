@@ -302,3 +302,12 @@ func TestUnexaminedAccountIsAnError(t *testing.T) {
 		t.Errorf("the search for deleted users ends with %v", err)
 	}
 }
+
+func TestUnreadableOriginIsAnError(t *testing.T) {
+	dir := t.TempDir()
+	for name, want := range map[string]error{".": nil, "missing": nil, strings.Repeat("u", unix.NAME_MAX+1): unix.ENAMETOOLONG} {
+		if origin, err := originOf(dir + "/" + name); origin != "" || !errors.Is(err, want) {
+			t.Errorf("%.9s has the origin %q and the error %v, want %v", name, origin, err, want)
+		}
+	}
+}

@@ -38,9 +38,13 @@ func (m *migration) copyFile(rel string) error {
 	if err != nil || !isDir(filepath.Dir(m.to(rel))) { // such as the objects of a bucket
 		return err
 	}
-	if _, err := os.Lstat(m.to(rel)); errors.Is(err, fs.ErrNotExist) && m.wasCopied(rel, from) && m.outsideTarget(rel) == "" {
-		m.notice(fmt.Sprintf("%s was deleted in the store, and is not copied again unless it changes in %s", rel, m.source))
-		return nil
+	if _, err := os.Lstat(m.to(rel)); errors.Is(err, fs.ErrNotExist) && m.outsideTarget(rel) == "" {
+		if copied, err := m.wasCopied(rel, from); err != nil {
+			return err
+		} else if copied {
+			m.notice(fmt.Sprintf("%s was deleted in the store, and is not copied again unless it changes in %s", rel, m.source))
+			return nil
+		}
 	}
 	if err := m.updateFile(rel, from); err != nil {
 		return err
@@ -59,8 +63,10 @@ func (m *migration) outsideTarget(rel string) string {
 // updateFile copies a file or link, unless the destination has a newer one.
 func (m *migration) updateFile(rel string, from fs.FileInfo) error {
 	if to, err := os.Lstat(m.to(rel)); err == nil {
-		copied := readAttr(m.to(rel), copiedAttr)
-		if copied != "" && copied != stamp(from) && copied != stamp(to) {
+		copied, err := readAttr(m.to(rel), copiedAttr)
+		if err != nil {
+			return err
+		} else if copied != "" && copied != stamp(from) && copied != stamp(to) {
 			return fmt.Errorf("it has changed on both sides; merge the changes into %s, and remove %s", m.from(rel), m.to(rel))
 		}
 		if to.IsDir() || !from.ModTime().After(to.ModTime()) {

@@ -26,12 +26,19 @@ import (
 const originAttr = objstore.LocalAttrPrefix + "migrated"
 
 // originOf returns "" unless a migration has moved the directory.
-func originOf(dir string) string { return readAttr(dir, originAttr) }
+func originOf(dir string) (string, error) { return readAttr(dir, originAttr) }
 
-func readAttr(path, name string) string {
+// readAttr returns "" if the file or its attribute is missing.
+func readAttr(path, name string) (string, error) {
 	buf := make([]byte, unix.PathMax)
-	n, _ := unix.Lgetxattr(path, name, buf)
-	return string(buf[:max(n, 0)])
+	switch n, err := unix.Lgetxattr(path, name, buf); {
+	case err == nil:
+		return string(buf[:n]), nil
+	case slices.Contains([]error{unix.ENODATA, unix.ENOTSUP, unix.ENOENT, unix.ENOTDIR}, err):
+		return "", nil
+	default:
+		return "", fmt.Errorf("read the attribute %s of %s: %w", name, path, err)
+	}
 }
 
 func setOrigin(dir, origin string) error {
@@ -84,7 +91,9 @@ func (m *migration) rename(rel string) error {
 	if exists(to) && !linksTo(to, to) {
 		return fmt.Errorf("its link was renamed, but %s is another user's; give the link an unused name, repeat the command, and then rename it again", to)
 	}
-	if m.Back || originOf(from) != m.from(was) {
+	if origin, err := originOf(from); err != nil {
+		return err
+	} else if m.Back || origin != m.from(was) {
 		return fmt.Errorf("only its link was renamed; move %s to %s, and point the link there", from, to)
 	}
 	if m.DryRun {
@@ -113,9 +122,9 @@ func (m *migration) confirmLink(rel string) error {
 			return err
 		}
 	}
-	origin := originOf(to)
-	if m.Back || origin == from {
-		return nil
+	origin, err := originOf(to)
+	if err != nil || m.Back || origin == from {
+		return err
 	}
 	if before, ok := m.counterpart(origin); ok && linksTo(before, to) {
 		if err := removeOwnLink(before); err != nil {
@@ -179,13 +188,17 @@ func (m *migration) listUnlinked() (deleted, native []string, _ error) {
 			if m.hasMoved(rel) {
 				return nil
 			}
+			var origin string
 			info, err := os.Lstat(m.to(rel))
+			if err == nil {
+				origin, err = originOf(m.to(rel))
+			}
 			switch {
 			case errors.Is(err, fs.ErrNotExist): // it was removed meanwhile
 			case err != nil:
 				return fmt.Errorf("check whether the user of %s was deleted: %w", rel, err)
 			case info.Mode()&(fs.ModeDir|fs.ModeSymlink) == 0:
-			case originOf(m.to(rel)) == m.from(rel):
+			case origin == m.from(rel):
 				add(&deleted, rel)
 			case !exists(m.from(rel)) && exists(m.from(filepath.Dir(rel))):
 				add(&native, rel)
@@ -202,13 +215,18 @@ func (m *migration) listUnlinked() (deleted, native []string, _ error) {
 // walkStore visits the selected accounts, aliases and files of the store. It examines only the entries above the accounts.
 func (m *migration) walkStore(dir string, visit func(rel string)) error {
 	return eachEntry(m.to(dir), func(name string) error {
-		switch rel := filepath.Join(dir, name); {
-		case strings.HasPrefix(name, ownPrefix) || !m.selects(rel):
-		case !m.aboveAccounts(rel) || !isDir(m.to(rel)) || originOf(m.to(rel)) != "":
-			visit(rel)
-		default:
-			return m.walkStore(rel, visit)
+		rel := filepath.Join(dir, name)
+		if strings.HasPrefix(name, ownPrefix) || !m.selects(rel) {
+			return nil
 		}
+		if m.aboveAccounts(rel) && isDir(m.to(rel)) {
+			if origin, err := originOf(m.to(rel)); err != nil {
+				return err
+			} else if origin == "" {
+				return m.walkStore(rel, visit)
+			}
+		}
+		visit(rel)
 		return nil
 	})
 }

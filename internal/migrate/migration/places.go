@@ -117,7 +117,8 @@ func (j *pathJudge) judgeOrigin(ctx context.Context, p dovecot.Path) {
 	}
 	_, recorded := j.current[subject]
 	hasOldPath := mountpoint.Within(j.target, dir) || mountpoint.Within(dir, j.target) && exists(j.from(dir[len(j.target):]))
-	if recorded || hasOldPath || originOf(dir) != "" {
+	origin, _ := originOf(dir) // after an error, the directory counts as not moved
+	if recorded || hasOldPath || origin != "" {
 		return
 	}
 	const advice = "if its mail is still on an old disk, change the setting back and repeat the command; otherwise add --force"

@@ -57,7 +57,10 @@ func (t *tree) match(pattern string) (matches []string) {
 
 	if !t.back { // an account whose link was removed
 		moved, _ := fs.Glob(os.DirFS(t.target), pattern)
-		found = append(found, slices.DeleteFunc(moved, func(rel string) bool { return originOf(t.to(rel)) != t.from(rel) })...)
+		found = append(found, slices.DeleteFunc(moved, func(rel string) bool {
+			origin, err := originOf(t.to(rel))
+			return err == nil && origin != t.from(rel) // the migration reports the error
+		})...)
 	}
 	return slices.DeleteFunc(found, func(rel string) bool {
 		hidden := strings.Contains("/"+rel, "/.") && !strings.Contains("/"+pattern, "/.")
