@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -75,13 +76,25 @@ func (s *osdSink) Load(_ context.Context, steps int, d volume.Delta) (err error)
 		d = s.filter(d)
 	}
 	if len(d) > 0 {
-		err = s.Restore(d)
+		err = s.naming(s.Restore(d))
 	}
 	if err != nil || steps == s.at.Steps {
 		return err
 	}
 	s.at.Steps = steps
 	return s.save(s.at)
+}
+
+func (s *osdSink) PutChunk(ctx context.Context, id objstore.ChunkID, data []byte) error {
+	return s.naming(s.OSD.PutChunk(ctx, id, data))
+}
+
+// naming adds the directory to the error of a write, which could otherwise be taken for one of the live store.
+func (s *osdSink) naming(err error) error {
+	if err != nil {
+		return fmt.Errorf("write to %s: %w", s.opt.Dir, err)
+	}
+	return nil
 }
 
 func (s *osdSink) EndLoad(ctx context.Context, asOf int64) error {
