@@ -122,16 +122,19 @@ func isInItsFolderAs(f *merge.File, c *liveCopy) bool {
 // standsFor reports whether a copy in another folder is the deleted message itself. A deleted folder
 // gets back the messages that the user also had elsewhere.
 func (p *origin) standsFor(c *liveCopy, f *merge.File) bool {
-	trashCounts := p.ForRollback && c.entry == nil
-	switch {
-	case c.folder == f.Folder().Path || f.Path() == p.Path || mailmerge.IsTrashFolder(p.tree.Top.Path, c.folder) && !trashCounts:
+	isLive := c.entry == nil
+	trashCounts := p.ForRollback && isLive
+	discarded := mailmerge.IsTrashFolder(p.tree.Top.Path, c.folder) && !trashCounts
+	expungedThere := func(twin *merge.File) bool { return twin.Folder().Path == c.folder && expungedTogether(f, twin) }
+	switch askedFor := f.Path() == p.Path; {
+	case c.folder == f.Folder().Path, askedFor, discarded:
 		return false
-	case !f.WentWithDir && slices.ContainsFunc(p.twins.of(f), func(twin *merge.File) bool { return twin.Folder().Path == c.folder && expungedTogether(f, twin) }):
+	case !f.WentWithDir && slices.ContainsFunc(p.twins.of(f), expungedThere):
 		return false
 	case c.ino == f.Ino:
-		movedToTrash := c.entry != nil && !c.entry.WentWithDir && f.WasEmptied()
+		movedToTrash := !isLive && !c.entry.WentWithDir && f.WasEmptied()
 		return !f.WentWithDir || movedToTrash
-	case areTwins(f, c.entry), areTwins(f, c.from), f.WentWithDir && p.IsLeftClosed(c.folder) && c.entry == nil:
+	case areTwins(f, c.entry), areTwins(f, c.from), f.WentWithDir && p.IsLeftClosed(c.folder) && isLive:
 		return false
 	case f.Dir.Removed():
 		return mayFollow(f, c.changed) && !p.twins.has(f, c.folder)

@@ -118,12 +118,18 @@ func (e earlier) findMoved(ctx context.Context, top string) (map[string]bool, er
 	return moved, err
 }
 
-// localFiles has paths in any file system, and numbers them by their index. It implements the part of
-// mailmerge.Source that a Comparer uses.
-type localFiles struct {
-	mailmerge.Source
-	paths []string
+// localFiles is a mailmerge.Source for comparisons. It has paths in any file system, and numbers them by their index.
+type localFiles struct{ paths []string }
+
+func (*localFiles) NextData(context.Context, objstore.Ino, uint64) (start, length uint64, _ error) {
+	return 0, 0, errors.ErrUnsupported
 }
+
+func (*localFiles) CopyXattrs(context.Context, objstore.Ino, mailmerge.Inode) error {
+	return errors.ErrUnsupported
+}
+
+func (*localFiles) Encrypted(context.Context, objstore.VolumeID) (bool, error) { return false, nil }
 
 func (*localFiles) Prefetch(context.Context, []objstore.Ino) error { return nil }
 
