@@ -22,6 +22,7 @@ var rollbackScripts = map[string]string{
 	"sed and a login":             `each sed -i.bak s/example.net/example.community/; login`,
 	"renamed backups and a login": `each sh -c 'sed -i.old s/text/TEXT/ "$0"; mv "$0.old" "$0.bak"'; login`,
 	"changed copies and a login":  `each sh -c 'sed s/text/TEXT/ "$0" >"$0.new"'; login`,
+	"copies and a login":          `each sh -c 'cp -p "$0" "$0.bak"'; login`,
 	"sed twice":                   `each sed -i s/text/TEXT/; each sed -i s/TEXT/NEXT/`,
 	"sed and a move":              `each sed -i s/text/TEXT/; doveadm move Trash mailbox INBOX subject old`,
 	"sed of metadata":             `each sed -i s/b/B/g`,
@@ -77,12 +78,13 @@ func (s *backedUpSite) runScript(t *testing.T, format, script string) scriptedAc
 		doveadm() { name=$1; shift; command doveadm -c "$conf" "$name" -u "$user" "$@"; }
 		login() { if [ -d cur ]; then doveadm force-resync INBOX 2>&1 | grep 'Fixed a duplicate'; fi; }
 		each() { files=$(find . -type f \( -name '[mu].[0-9]*' -o -path '*/cur/*' -o -path '*/new/*' \)); for f in $files; do "$@" "$f"; done; }
-		if [ -d cur ]; then mv new/*:2,S cur; fi
+		if [ -d cur ]; then mv new/*:2,S cur; touch -m -d 2026-01-01 $(grep -l twin cur/*); fi
 	`
 	u := newLayoutUser(t, s.site, "mail_location = "+format+":~/mail")
 	add := func(subjects ...string) []string {
 		for _, subject := range subjects {
-			text := fmt.Appendf(nil, "Message-ID: <%x@example.net>\r\nDate: 6 Jan 2027 14:00 +0000\r\n%s", subject, note(subject))
+			id, _, _ := strings.Cut(subject, " ") // different messages can share it
+			text := fmt.Appendf(nil, "Message-ID: <%x@example.net>\r\n%s", id, note(subject))
 			ok(t, "APPEND", u.dovecot.session(t.Context(), u.name, nil, func(c *imapclient.Client) error { return appendMessage(c, text) }))
 		}
 		u.doveadm(t, "flags", "add", "-u", u.name, `\Seen`, "subject", "seen")
@@ -95,7 +97,7 @@ func (s *backedUpSite) runScript(t *testing.T, format, script string) scriptedAc
 	s.backUp(t)
 	a := scriptedAccount{view: func() []string { return add() }}
 	a.rollback = s.command("rollback", "--yes", "--dovecot-conf", u.conf, "--at", time.Now().Format(time.RFC3339Nano), u.home)
-	a.want = add("fresh seen", "fresh")
+	a.want = add("fresh seen", "fresh twin seen", "fresh")
 	must(t, 0, "sh", "-ec", prelude+script, "sh", u.home+"/mail", u.conf, u.name)
 	return a
 }

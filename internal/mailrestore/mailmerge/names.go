@@ -44,8 +44,14 @@ func ParseName(name string) (n Name) {
 
 func (n Name) String() string { return n.Unique + n.mark + n.Flags + n.suffix }
 
+// sortedSuffix is what Dovecot makes of the flags and a suffix such as .bak, when it changes a flag. It sorts their characters.
+var sortedSuffix = regexp.MustCompile(`^\.(D?F?P?R?S?T?)[a-z]+$`)
+
 // FlagsOf returns a name with the flags of another, and without a suffix.
 func (n Name) FlagsOf(other Name) Name {
+	if sorted := sortedSuffix.FindStringSubmatch(other.suffix); sorted != nil && other.Flags == "" {
+		other.Flags = sorted[1]
+	}
 	return Name{Unique: n.Unique, Flags: other.Flags, mark: other.mark}
 }
 

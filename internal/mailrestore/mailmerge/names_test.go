@@ -14,3 +14,11 @@ func FuzzParseName(f *testing.F) {
 		}
 	})
 }
+
+func TestFlagsOfDropsSuffix(t *testing.T) {
+	for name, want := range map[string]string{"1.mx:2,S.bak": "1.mx:2,S", "1.mx:2,.FSabk": "1.mx:2,FS", "1.mx:2,.bak": "1.mx:2,", "1.mx:2,.CRYPT": "1.mx:2,"} {
+		if got := ParseName(name).FlagsOf(ParseName(name)).String(); got != want {
+			t.Errorf("%q has become %q, want %q", name, got, want)
+		}
+	}
+}

@@ -31,10 +31,8 @@ func ScriptCopies(paths []string) map[string]string {
 	return copies
 }
 
-// WithSizesOf returns the unique name of a message, with the sizes that the name of another file states.
-func WithSizesOf(message, file string) string {
-	return nameKey(message) + strings.Join(sizeField.FindAllString(file, -1), "")
-}
+// Sizes returns the fields of a name that state sizes, each with its comma.
+func Sizes(name string) string { return strings.Join(sizeField.FindAllString(name, -1), "") }
 
 // generatedName has the second and the microsecond at which Dovecot has made it.
 var generatedName = regexp.MustCompile(`^(\d{9,10})\.M(\d{1,6})P\d`)

@@ -68,20 +68,20 @@ func headerOf(start []byte) (mail.Header, error) {
 	return message.Header, nil
 }
 
-// DeliveryOf identifies one delivery of a message, also after a script has replaced a domain in it: by the Message-ID
-// up to its @, or else the subject, and by the times of its sending and of each hop. It returns "" without a date.
+// DeliveryOf is the same for all edits of a message, also after a script has replaced a domain in it. It has the Message-ID
+// up to its @, or else the subject, and the times of the sending and of each hop. It is "" if the header has none of those.
 func DeliveryOf(ctx context.Context, f mailmerge.File) (string, error) {
 	start, err := f.Text(ctx, maxStart)
-	header, _ := headerOf([]byte(start))
-	if err != nil || header.Get("Date") == "" {
+	if err != nil {
 		return "", err
 	}
+	header, _ := headerOf([]byte(start))
 	id, _, _ := strings.Cut(header.Get("Message-ID"), "@")
 	parts := []string{cmp.Or(id, header.Get("Subject")), header.Get("Date")}
 	for _, hop := range header["Received"] {
 		parts = append(parts, hop[strings.LastIndex(hop, ";")+1:])
 	}
-	return strings.Join(parts, "\n"), nil
+	return strings.TrimSpace(strings.Join(parts, "\n")), nil
 }
 
 // decodeHeader decodes encoded words, or returns the value as it is if that fails.

@@ -55,14 +55,15 @@ func (c *Comparison) dropScriptCopies(ctx context.Context) error {
 // scriptCopies has the state of dropScriptCopies.
 type scriptCopies struct {
 	*Comparison
-	names   map[string]bool              // of the snapshot's messages, without flags
-	inodes  map[objstore.Ino]*merge.File // the snapshot's messages
-	moved   map[objstore.Ino]bool        // the trash has an earlier name of these files
-	deleted map[string][]objstore.Attr   // the texts that the trash will return, by mailmerge.Keys
+	comparer *mailmerge.Comparer          // of live files
+	names    map[string]bool              // of the snapshot's messages, without flags
+	inodes   map[objstore.Ino]*merge.File // the snapshot's messages
+	moved    map[objstore.Ino]bool        // the trash has an earlier name of these files
+	deleted  map[string][]objstore.Attr   // the texts that the trash will return, by mailmerge.Keys
 }
 
 func newScriptCopies(c *Comparison) *scriptCopies {
-	s := &scriptCopies{c, map[string]bool{}, map[objstore.Ino]*merge.File{}, map[objstore.Ino]bool{}, map[string][]objstore.Attr{}}
+	s := &scriptCopies{c, mailmerge.NewComparer(c.mount.Contents, c.mount.Contents), map[string]bool{}, map[objstore.Ino]*merge.File{}, map[objstore.Ino]bool{}, map[string][]objstore.Attr{}}
 	for _, f := range c.tree.Files {
 		if f.IsMessage() {
 			s.names[maildir.UniqueName(f.Name)], s.inodes[f.Ino] = true, f
@@ -125,7 +126,7 @@ func (s *scriptCopies) keepOldest(ctx context.Context, message string, copies []
 	own := versions[0]
 	kept := slices.MinFunc(versions, func(a, b *mailmerge.Live) int { return cmp.Compare(a.Attr.Mtime, b.Attr.Mtime) })
 	if kept != own {
-		equal, doubt, err := mailmerge.NewComparer(s.mount.Contents, s.mount.Contents).Equal(ctx, kept.Attr, own)
+		equal, doubt, err := s.comparer.Equal(ctx, kept.Attr, own)
 		if err := errors.Join(doubt, err); err != nil {
 			return err
 		} else if equal || s.hasOlderInTrash(message, kept) {
@@ -151,7 +152,7 @@ func (s *scriptCopies) hasOlderInTrash(message string, than *mailmerge.Live) boo
 // promote gives a copy the place and the flags of the message's file.
 func (s *scriptCopies) promote(good, bad *mailmerge.Live) error {
 	name := mailmerge.ParseName(filepath.Base(bad.Path))
-	name.Unique = mailmerge.ReplacementName(bad, mailmerge.WithSizesOf(name.Unique, filepath.Base(good.Path)))
+	name.Unique = mailmerge.ReplacementName(bad, mailmerge.Keys(name.Unique)[0]+mailmerge.Sizes(filepath.Base(good.Path)))
 	if err := s.setAside(bad); err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"cmp"
 	"context"
 	"path/filepath"
 	"slices"
@@ -13,31 +12,36 @@ import (
 )
 
 // renamedByDovecot takes the files of a folder. Of two with one unique name, Dovecot gives either a new name.
-// For each such file, it returns another that belongs to the same message.
+// For each such file, it returns another that belongs to the same message, unless that is uncertain.
 func (s *scriptCopies) renamedByDovecot(ctx context.Context, paths []string) (map[string]string, error) {
 	newer, err := statAll(slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return s.names[maildir.UniqueName(filepath.Base(path))] }))
-	renamed := slices.DeleteFunc(newer, func(l *mailmerge.Live) bool {
-		isLink := l.Attr.Nlink > 1 || s.moved[l.Attr.Ino] // the user has copied or moved it here
-		return isLink && s.earlierOf(l) == nil || !mailmerge.WasNamedLater(filepath.Base(l.Path), l.Attr)
-	})
+	renamed := slices.DeleteFunc(newer, func(l *mailmerge.Live) bool { return !s.isRenamed(l) })
 	if err != nil || len(renamed) == 0 {
 		return nil, err
 	}
-	index, err := s.index(ctx, paths)
+	byName, byDelivery, err := s.index(ctx, paths)
 	if err != nil {
 		return nil, err
 	}
 	others := map[string]string{}
 	for _, l := range renamed {
-		other := index.byDelivery[index.deliveries[l.Path]]
+		var other *mailmerge.Live
 		if f := s.earlierOf(l); f != nil {
-			other = index.byName[mailmerge.Keys(f.Name)[0]]
+			other = byName[mailmerge.Keys(f.Name)[0]]
+		} else if other, err = s.partnerOf(ctx, l, byDelivery); err != nil {
+			return nil, err
 		}
 		if other != nil && other.Attr.Ino != l.Attr.Ino {
 			others[l.Path] = other.Path
 		}
 	}
 	return others, nil
+}
+
+func (s *scriptCopies) isRenamed(l *mailmerge.Live) bool {
+	name := filepath.Base(l.Path)
+	isLink := l.Attr.Nlink > 1 || s.moved[l.Attr.Ino] // the user has copied or moved it here
+	return !s.names[maildir.UniqueName(name)] && mailmerge.WasNamedLater(name, l.Attr) && (!isLink || s.earlierOf(l) != nil)
 }
 
 // earlierOf returns the snapshot's message that has this very file, or nil.
@@ -48,28 +52,56 @@ func (s *scriptCopies) earlierOf(l *mailmerge.Live) *merge.File {
 	return nil
 }
 
-type folderIndex struct {
-	deliveries map[string]string          // merge.DeliveryOf each path
-	byDelivery map[string]*mailmerge.Live // the file with the earliest name
-	byName     map[string]*mailmerge.Live
+// index reads the headers of the files that have kept their names.
+func (s *scriptCopies) index(ctx context.Context, paths []string) (byName map[string]*mailmerge.Live, byDelivery map[string][]*mailmerge.Live, _ error) {
+	files, err := statAll(paths)
+	if err != nil {
+		return nil, nil, err
+	}
+	byName, byDelivery = map[string]*mailmerge.Live{}, map[string][]*mailmerge.Live{}
+	for _, l := range slices.DeleteFunc(files, s.isRenamed) {
+		delivery, err := s.deliveryOf(ctx, l)
+		if err != nil {
+			return nil, nil, err
+		}
+		byName[mailmerge.Keys(filepath.Base(l.Path))[0]], byDelivery[delivery] = l, append(byDelivery[delivery], l)
+	}
+	return byName, byDelivery, nil
 }
 
-// index reads the headers of a folder.
-func (s *scriptCopies) index(ctx context.Context, paths []string) (*folderIndex, error) {
-	files, err := statAll(paths)
+func (s *scriptCopies) deliveryOf(ctx context.Context, l *mailmerge.Live) (string, error) {
+	delivery, err := merge.DeliveryOf(ctx, mailmerge.File{From: s.mount.Contents, Attr: l.Attr})
+	if objstore.Gone(err) || mailmerge.IsDamaged(err) {
+		return "", nil
+	}
+	return delivery, err
+}
+
+// partnerOf may return nil. Two messages can have the same header, so a file must not displace another text
+// unless only that one fits. An equal or a later text displaces none.
+func (s *scriptCopies) partnerOf(ctx context.Context, l *mailmerge.Live, byDelivery map[string][]*mailmerge.Live) (*mailmerge.Live, error) {
+	delivery, err := s.deliveryOf(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(files, func(a, b *mailmerge.Live) int { return cmp.Compare(filepath.Base(a.Path), filepath.Base(b.Path)) })
-	index := &folderIndex{map[string]string{}, map[string]*mailmerge.Live{}, map[string]*mailmerge.Live{}}
-	for _, l := range files {
-		index.byName[mailmerge.Keys(filepath.Base(l.Path))[0]] = l
-		delivery, err := merge.DeliveryOf(ctx, mailmerge.File{From: s.mount.Contents, Attr: l.Attr})
-		if err != nil && !objstore.Gone(err) && !mailmerge.IsDamaged(err) {
-			return nil, err
-		} else if delivery != "" {
-			index.deliveries[l.Path], index.byDelivery[delivery] = delivery, cmp.Or(index.byDelivery[delivery], l)
+	var sameSizes []*mailmerge.Live // Dovecot's new name states those of the old one
+	for _, other := range byDelivery[delivery] {
+		if other.Attr.Size == l.Attr.Size {
+			if equal, _, err := s.comparer.Equal(ctx, l.Attr, other); equal || err != nil {
+				return other, err
+			}
+		}
+		if mailmerge.Sizes(filepath.Base(other.Path)) == mailmerge.Sizes(filepath.Base(l.Path)) {
+			sameSizes = append(sameSizes, other)
 		}
 	}
-	return index, nil
+	mayBeItsEdit := func(other *mailmerge.Live) bool { return other.Attr.Mtime >= l.Attr.Mtime }
+	switch all := byDelivery[delivery]; {
+	case delivery == "" || len(all) == 0:
+	case len(sameSizes) == 1:
+		return sameSizes[0], nil
+	case !slices.ContainsFunc(all, mayBeItsEdit):
+		return all[0], nil
+	}
+	return nil, nil
 }
