@@ -24,8 +24,10 @@ type State struct {
 	Unlinked []objstore.Ino      `json:"unlinked"` // to purge when they are no longer open
 	Held     []objstore.Ino      `json:"held"`     // to purge when the kernel forgets them
 
-	// ControlFiles have names in a single node's kernel, which will not look them up again.
+	// These have names in the kernel, which need not look them up again. Release 0.6 passes none.
 	ControlFiles []objstore.Ino `json:"control_files,omitempty"`
+	MapLogs      []objstore.Ino `json:"map_logs,omitempty"`
+	ListLogs     []objstore.Ino `json:"list_logs,omitempty"`
 }
 
 // HandleState is what the successor needs to know about a handle.
@@ -35,12 +37,13 @@ type HandleState struct {
 	New    bool // the file has been open since its creation
 
 	ControlFile bool // see Handle.IsControlFile
+	MapLog      bool // see Handle.IsMapLog
 }
 
 // State describes the handle.
 func (h *Handle) State() HandleState {
 	times, _ := h.f.fs.lost(h.f.ino.Volume())
-	s := HandleState{Failed: h.fenced() != nil, Untold: h.lost.Load() != times, New: h.f.isNew.Load(), ControlFile: h.IsControlFile()}
+	s := HandleState{Failed: h.fenced() != nil, Untold: h.lost.Load() != times, New: h.f.isNew.Load(), ControlFile: h.IsControlFile(), MapLog: h.IsMapLog()}
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
 	lostOwnChange := s.Untold && h.changes.Load() > 0
@@ -91,8 +94,9 @@ func (fs *FS) Suspend() *State {
 func (fs *FS) Describe(s *State) {
 	s.Volumes = fs.Known(func(objstore.VolumeID) bool { return true })
 	s.Held = fs.table.forgetAll()
-	if fs.throughControl.Load() {
-		s.ControlFiles = fs.mutable.controlFiles()
+	kinds := fs.mutable.byKind()
+	if s.MapLogs = kinds[mapLog]; fs.throughControl.Load() {
+		s.ControlFiles, s.ListLogs = kinds[controlFile], kinds[listLog]
 	}
 	for _, f := range fs.table.all() {
 		if f.isOrphan() {
@@ -112,7 +116,9 @@ func (fs *FS) Reopen(ino objstore.Ino, s HandleState) (*Handle, error) {
 	f.changes.Add(1)
 	f.xattr.Store(1)
 	f.isNew.Store(s.New)
-	if s.ControlFile {
+	if s.MapLog {
+		fs.mutable.set(ino, mapLog)
+	} else if s.ControlFile {
 		fs.mutable.set(ino, controlFile)
 	}
 	h := &Handle{f: f, stream: new(stream), born: f.fences.Load()}
@@ -135,8 +141,10 @@ func (fs *FS) Resume(s *State) {
 	for _, vol := range s.Volumes {
 		fs.touch(vol)
 	}
-	for _, ino := range s.ControlFiles {
-		fs.mutable.set(ino, controlFile)
+	for kind, inos := range map[fileKind][]objstore.Ino{controlFile: s.ControlFiles, mapLog: s.MapLogs, listLog: s.ListLogs} {
+		for _, ino := range inos {
+			fs.mutable.set(ino, kind)
+		}
 	}
 	for _, ino := range s.Held {
 		fs.table.hold(ino)

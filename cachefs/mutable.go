@@ -3,7 +3,6 @@ package cachefs
 import (
 	"context"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 
@@ -30,11 +29,12 @@ const (
 	searchIndex          // a database that its program syncs
 	controlFile          // any other mutable file, such as an index log or a UID list
 	mapLog               // the control file that logs the changes of an mdbox's map
+	listLog              // the control file that logs the changes of Dovecot's index of folder names
 	walIndex             // the shared memory of an SQLite database; it is not mutable
 	mdboxData            // has mdbox messages; it is not mutable
 )
 
-func (k fileKind) isControl() bool { return k == controlFile || k == mapLog }
+func (k fileKind) isControl() bool { return k == controlFile || k == mapLog || k == listLog }
 
 func (m *mutableFiles) note(name string, ino objstore.Ino) {
 	switch {
@@ -44,6 +44,8 @@ func (m *mutableFiles) note(name string, ino objstore.Ino) {
 		m.set(ino, mdboxData)
 	case name == maildir.MapLogFile || name == maildir.MapLogFile+".newlock": // a new log stays open after its rename
 		m.set(ino, mapLog)
+	case strings.HasPrefix(name, maildir.ListLogFile):
+		m.set(ino, listLog)
 	case !mutable.IsName(name):
 	case maildir.HasRole(name, maildir.SearchIndex):
 		m.set(ino, searchIndex)
@@ -92,14 +94,17 @@ func (m *mutableFiles) kind(ino objstore.Ino) fileKind {
 	return kind
 }
 
-func (m *mutableFiles) controlFiles() []objstore.Ino {
+// byKind lists the inodes.
+func (m *mutableFiles) byKind() map[fileKind][]objstore.Ino {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	all := map[objstore.Ino]fileKind{}
+	all, lists := map[objstore.Ino]fileKind{}, map[fileKind][]objstore.Ino{}
 	maps.Copy(all, m.older)
 	maps.Copy(all, m.recent)
-	maps.DeleteFunc(all, func(_ objstore.Ino, kind fileKind) bool { return !kind.isControl() })
-	return slices.Collect(maps.Keys(all))
+	for ino, kind := range all {
+		lists[kind] = append(lists[kind], ino)
+	}
+	return lists
 }
 
 // IsControlFile reports whether the file is one of a mail server's indexes, UID lists or lock files.
@@ -107,6 +112,9 @@ func (h *Handle) IsControlFile() bool { return h.f.fs.mutable.kind(h.f.ino).isCo
 
 // IsMdboxFile reports whether the file was opened by the name of a file with mdbox messages.
 func (h *Handle) IsMdboxFile() bool { return h.f.fs.mutable.kind(h.f.ino) == mdboxData }
+
+// IsListLog reports whether the file is the log of Dovecot's index of folder names.
+func (h *Handle) IsListLog() bool { return h.f.fs.mutable.kind(h.f.ino) == listLog }
 
 // IsMapLog reports whether the file is the log of an mdbox's map.
 func (h *Handle) IsMapLog() bool { return h.f.fs.mutable.kind(h.f.ino) == mapLog }

@@ -86,7 +86,8 @@ func (m *Mounted) reopenFiles() error {
 	handles, files := t.journal.List()
 	for _, rec := range handles {
 		h, err := r.fs.Reopen(rec.Inode(), cachefs.HandleState{
-			Failed: rec.Has(journal.Failed), Untold: rec.Has(journal.Untold), New: rec.Has(journal.New), ControlFile: rec.Has(journal.ControlFile),
+			Failed: rec.Has(journal.Failed), Untold: rec.Has(journal.Untold), New: rec.Has(journal.New),
+			ControlFile: rec.Has(journal.ControlFile), MapLog: rec.Has(journal.MapLog),
 		})
 		if err != nil {
 			return err
@@ -163,11 +164,14 @@ func (m *Mounted) recover() {
 		for _, ino := range failed {
 			r.cache.DropPages(ino, 0, 0)
 		}
-		if err := m.notifier.DropUnusedNames(m.point, m.conn.Dev); err != nil {
+		if err := m.DropNames(); err != nil {
 			r.log.Warn("cannot drop the kernel's cached names; a name that changed during the crash may look unchanged", "err", err)
 		}
 	}()
 }
+
+// DropNames makes the kernel look up the names that are not in use. The mount must be serving.
+func (m *Mounted) DropNames() error { return m.notifier.DropUnusedNames(m.point, m.conn.Dev) }
 
 // ErrStopped means that a mount could not serve again after an attempt to pause it.
 var ErrStopped = conn.ErrStopped

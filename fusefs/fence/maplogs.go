@@ -66,7 +66,7 @@ func (t *MapLogs) add(thread uint32, log *File) {
 }
 
 // Release precedes the release of a log. It clears the thread's mark, because
-// Dovecot also adds entries to indexes that have no map, such as that of the folder names.
+// Dovecot also adds entries to indexes that have no map, such as that of a virtual folder.
 func (t *MapLogs) Release(ctx context.Context, f *File) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -97,13 +97,16 @@ func (t *MapLogs) unmark(ctx context.Context, thread uint32, log *File) {
 
 // Writing precedes a thread's write to a control file.
 func (t *MapLogs) Writing(ctx context.Context, thread uint32, f *File, data []byte) error {
+	if !maildir.AddsMessage(data) || f.IsListLog() {
+		return nil
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	u := t.byUser[user{thread, f.Ino().Volume()}]
 	if u == nil {
 		return nil
 	}
-	if isCopy := !u.delivering && !slices.Contains(u.logs, f) && maildir.AddsMessage(data); !isCopy {
+	if isCopy := !u.delivering && !slices.Contains(u.logs, f); !isCopy {
 		return nil
 	}
 	for _, log := range u.logs {

@@ -51,7 +51,11 @@ func TestSingleNodeRebuildsOnlyAfterAnInterruptedCopy(t *testing.T) {
 		"a complete copy":     {func(c *unlockedChange) { c.copy(); c.write(c.log, other); c.crash() }, false},
 		"a flag change":       {func(c *unlockedChange) { c.write(c.folder, other); c.crash() }, false},
 		"another index":       {func(c *unlockedChange) { c.copy(); c.close() }, false},
-		"a delivery":          {func(c *unlockedChange) { c.write(c.log, maildir.IndexAppend); c.copy(); c.crash() }, false},
+		"a new folder": {func(c *unlockedChange) {
+			c.write(c.create(c.owner, top, maildir.ListLogFile), maildir.IndexAppend)
+			c.crash()
+		}, false},
+		"a delivery": {func(c *unlockedChange) { c.write(c.log, maildir.IndexAppend); c.copy(); c.crash() }, false},
 		"a copy after a delivery": {func(c *unlockedChange) {
 			c.write(c.log, maildir.IndexAppend)
 			c.write(c.log, other)

@@ -18,8 +18,9 @@ const (
 	IndexLogFile          = "dovecot.index.log"
 	IndexCacheFile        = "dovecot.index.cache"
 	MapIndexFile          = "dovecot.map.index"
-	MapLogFile            = "dovecot.map.index.log" // the log of mdbox's index of all messages
-	DboxAltLink           = "dbox-alt-root"         // a symbolic link to the alternative storage
+	MapLogFile            = "dovecot.map.index.log"  // the log of mdbox's index of all messages
+	ListLogFile           = "dovecot.list.index.log" // the log of the index of folder names
+	DboxAltLink           = "dbox-alt-root"          // a symbolic link to the alternative storage
 )
 
 // Files of Maildir++, Courier, Cyrus and Xapian.
@@ -84,7 +85,7 @@ var (
 	// LargeMetadata lists the indexes and UID lists that grow with the number of messages or folders.
 	LargeMetadata = slices.Concat(XapianTables, []string{
 		UIDListFile, "dovecot.index", IndexCacheFile, IndexLogFile, "dovecot.index.log.2", "dovecot.index.thread",
-		"dovecot.list.index", "dovecot.list.index.log", MapIndexFile, MapLogFile, "dovecot.map.index.log.2",
+		"dovecot.list.index", ListLogFile, MapIndexFile, MapLogFile, "dovecot.map.index.log.2",
 		CourierUIDList, CourierPOP3List,
 	})
 )

@@ -57,7 +57,7 @@ var table = []struct {
 
 	// Dovecot
 	{Index, prefix("dovecot.index", "dovecot.list.index", "dovecot.map.index", "dovecot.mailbox.log")},
-	{TransactionLog, exact(IndexLogFile, MapLogFile, "dovecot.list.index.log")},
+	{TransactionLog, exact(IndexLogFile, MapLogFile, ListLogFile)},
 	{Disposable, prefix("dovecot.index.cache", "dovecot.index.thread")},
 	{Disposable, suffix(RotatedLogSuffix)},
 	{SearchIndex, prefix("dovecot.index.search")},
