@@ -72,7 +72,8 @@ func (p *Plan) continueAccount(ctx context.Context, d *Dir) error {
 // SuccessorOf returns the path of an account that a restore has created for an earlier one, and that was
 // renamed in its directory since, or "".
 func (m *Mount) SuccessorOf(ctx context.Context, earlier mailmerge.Owner, dir string) string {
-	siblings, listed := m.successors[dir]
+	known, _ := m.successors.Load(dir)
+	siblings, listed := known.([]mailmerge.Owner)
 	if !listed {
 		entries, _ := m.Store.List(ctx, dir) // it may be missing
 		var mu sync.Mutex
@@ -89,7 +90,7 @@ func (m *Mount) SuccessorOf(ctx context.Context, earlier mailmerge.Owner, dir st
 			}
 		})
 		slices.SortFunc(siblings, func(a, b mailmerge.Owner) int { return strings.Compare(a.Path, b.Path) })
-		m.successors[dir] = siblings
+		m.successors.Store(dir, siblings)
 	}
 	for _, o := range siblings {
 		if o.Path != earlier.Path && mailmerge.SameOwner(earlier, o, mailmerge.Past{}) {

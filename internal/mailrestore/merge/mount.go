@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"pillarbox/internal/core/maildir"
@@ -42,13 +43,13 @@ type Mount struct {
 	Source Source
 	Target *onmount.Target
 
-	successors map[string][]mailmerge.Owner // by directory; see SuccessorOf
+	successors *sync.Map // has []mailmerge.Owner by directory; see SuccessorOf
 }
 
 // Open takes a path, the mount point above it, and the process that serves it.
 func Open(path, point string, source Source) (*Mount, error) {
 	to, err := onmount.Open(point)
-	return &Mount{Path: path, Source: source, Contents: &contents{Source: source}, Quotas: source.Quotas, Store: to, Target: to, successors: map[string][]mailmerge.Owner{}}, err
+	return &Mount{Path: path, Source: source, Contents: &contents{Source: source}, Quotas: source.Quotas, Store: to, Target: to, successors: new(sync.Map)}, err
 }
 
 // Close releases the mount.

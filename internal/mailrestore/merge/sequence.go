@@ -39,7 +39,7 @@ type Sequence struct {
 
 	mount    *Mount
 	dryRun   bool
-	booked   bookings
+	booked   *bookings
 	dovecot  doveadm.Server
 	began    time.Time
 	accounts map[string]confirmation // by path
@@ -47,7 +47,22 @@ type Sequence struct {
 
 // NewSequence begins a restore. An empty dovecotConf selects Dovecot's default.
 func (m *Mount) NewSequence(dryRun bool, dovecotConf string) *Sequence {
-	return &Sequence{mount: m, dryRun: dryRun, dovecot: doveadm.Server{Conf: dovecotConf}, began: time.Now(), accounts: map[string]confirmation{}}
+	return &Sequence{mount: m, dryRun: dryRun, booked: new(bookings), dovecot: doveadm.Server{Conf: dovecotConf}, began: time.Now(), accounts: map[string]confirmation{}}
+}
+
+// Fork returns a Sequence for other accounts, which may run at the same time. The two share the room in quotas.
+func (s *Sequence) Fork() *Sequence {
+	part := s.mount.NewSequence(s.dryRun, s.dovecot.Conf)
+	part.NeedsSpace, part.booked = s.NeedsSpace, s.booked
+	return part
+}
+
+// Join adds the outcome of a fork that has ended.
+func (s *Sequence) Join(part *Sequence) {
+	s.Confirmed += part.Confirmed
+	for _, note := range part.Notes {
+		s.Note(note)
+	}
 }
 
 // Note adds a text to Notes, once.

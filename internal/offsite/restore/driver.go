@@ -121,7 +121,5 @@ func (r *driver) note(b *batch, f Findings) {
 		all.Bytes += b.fetched.Load()
 	}
 	all.Lost, all.FromBackup = all.Lost+len(b.lost), all.FromBackup+b.fromBackup
-	all.LostFiles, all.UncheckedFiles = all.LostFiles+f.LostFiles, all.UncheckedFiles+f.UncheckedFiles
-	all.LostPaths, all.KeyErrors = append(all.LostPaths, f.LostPaths...), append(all.KeyErrors, f.KeyErrors...)
-	all.MetadataErrors = append(all.MetadataErrors, f.MetadataErrors...)
+	all.add(f)
 }

@@ -61,6 +61,12 @@ func (in *inventory) checkVolumes(ctx context.Context, accounts map[objstore.Vol
 	return f, nil
 }
 
+func (f *Findings) add(other Findings) {
+	f.LostFiles, f.UncheckedFiles = f.LostFiles+other.LostFiles, f.UncheckedFiles+other.UncheckedFiles
+	f.LostPaths, f.KeyErrors = append(f.LostPaths, other.LostPaths...), append(f.KeyErrors, other.KeyErrors...)
+	f.MetadataErrors = append(f.MetadataErrors, other.MetadataErrors...)
+}
+
 func (f *Findings) sort() {
 	for _, list := range [][]string{f.LostPaths, f.KeyErrors, f.MetadataErrors} {
 		slices.Sort(list)

@@ -63,14 +63,10 @@ func (r *driver) merge(ctx context.Context, s *source) error {
 	r.result.Merged, m.seq = m.report, m.Mount.NewSequence(m.DryRun, m.DovecotConf)
 	m.seq.NeedsSpace = s.about.Map.Data().Outside == nil
 	defer m.report.finish(m.seq)
-	err = r.eachEntry(ctx, s, entries, func(rd *reader, e rootEntry) error {
-		path, err := m.entry(ctx, rd, e)
-		if err == nil || ctx.Err() != nil || mountpoint.Within(m.Mount.Path, path) {
-			return cmp.Or(context.Cause(ctx), err)
-		}
-		m.report.fail(path, err) // the other accounts do not depend on it
-		return nil
-	})
+	inTurn, independent := m.split(s, entries)
+	if err = m.mergeAll(ctx, s, inTurn, func() {}); err == nil && len(independent) > 0 {
+		err = m.mergeInParallel(ctx, s, independent)
+	}
 	if err == nil && !m.found && m.Mount.Path != m.Mount.Root() {
 		err = m.notFound()
 	}
@@ -80,6 +76,19 @@ func (r *driver) merge(ctx context.Context, s *source) error {
 		m.Mount.RecordMerge(ctx, m.options(), m.sourceWords(), m.report.files(), outcome)
 	}
 	return err
+}
+
+// mergeAll calls done after each entry.
+func (m *merger) mergeAll(ctx context.Context, s *source, entries []rootEntry, done func()) error {
+	return m.r.eachEntry(ctx, s, entries, func(rd *reader, e rootEntry) error {
+		defer done()
+		path, err := m.entry(ctx, rd, e)
+		if err == nil || ctx.Err() != nil || mountpoint.Within(m.Mount.Path, path) {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		m.report.fail(path, err) // the other accounts do not depend on it
+		return nil
+	})
 }
 
 func (m *merger) options() merge.RestoreOptions {

@@ -67,6 +67,17 @@ func (m *Merged) files() int {
 	return n
 }
 
+// join adds the outcome for other accounts. It precedes finish.
+func (m *Merged) join(part *Merged) {
+	m.Messages, m.Files, m.Accounts = append(m.Messages, part.Messages...), append(m.Files, part.Files...), append(m.Accounts, part.Accounts...)
+	m.Resized, m.Other = append(m.Resized, part.Resized...), append(m.Other, part.Other...)
+	m.Failed, m.Changes = append(m.Failed, part.Failed...), append(m.Changes, part.Changes...)
+	m.Directories, m.Present, m.Bytes, m.Dbox = m.Directories+part.Directories, m.Present+part.Present, m.Bytes+part.Bytes, m.Dbox || part.Dbox
+	for folder, n := range part.Moved {
+		m.Moved[folder] += n
+	}
+}
+
 // finish adds the totals.
 func (m *Merged) finish(seq *merge.Sequence) {
 	m.Notes, m.Confirmed = seq.Notes, seq.Confirmed
