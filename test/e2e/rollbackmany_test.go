@@ -45,7 +45,9 @@ func rollBackMany(t *testing.T, format string) {
 	ok(t, "the rollback", err)
 	var result struct {
 		Reached time.Time
-		Paths   []struct{ Changes []struct{ Action, Path string } }
+		Paths   []struct {
+			Changes []struct{ Action, Path string }
+		}
 	}
 	ok(t, "reading the result", json.Unmarshal(out, &result))
 	var removed []string

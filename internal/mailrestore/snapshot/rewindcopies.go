@@ -56,7 +56,7 @@ func (c *Comparison) dropScriptCopies(ctx context.Context) error {
 type scriptCopies struct {
 	*Comparison
 	comparer *mailmerge.Comparer          // of live files
-	names    map[string]bool              // of the snapshot's messages, without flags
+	names    map[string]bool              // of the snapshot's messages, and those that a move has given; see mailmerge.Identity
 	inodes   map[objstore.Ino]*merge.File // the snapshot's messages
 	moved    map[objstore.Ino]bool        // the trash has an earlier name of these files
 	deleted  map[string][]objstore.Attr   // the texts that the trash will return, by mailmerge.Keys
@@ -66,11 +66,14 @@ func newScriptCopies(c *Comparison) *scriptCopies {
 	s := &scriptCopies{c, mailmerge.NewComparer(c.mount.Contents, c.mount.Contents), map[string]bool{}, map[objstore.Ino]*merge.File{}, map[objstore.Ino]bool{}, map[string][]objstore.Attr{}}
 	for _, f := range c.tree.Files {
 		if f.IsMessage() {
-			s.names[maildir.UniqueName(f.Name)], s.inodes[f.Ino] = true, f
+			s.names[mailmerge.Identity(f.Name)], s.inodes[f.Ino] = true, f
 		}
 	}
 	r := c.tree.snapshot.Rewind
 	for _, e := range r.Trash {
+		if s.moved[e.Ino] { // it returns as a new file
+			s.names[mailmerge.Identity(e.Name)] = true
+		}
 		if s.moved[e.Ino] = true; r.Deleted(e.Ino, e.Name) || !mailmerge.IsDeliveryName(e.Name) {
 			continue
 		}

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/objstore"
@@ -14,7 +13,7 @@ import (
 // renamedByDovecot takes the files of a folder. Of two with one unique name, Dovecot gives either a new name.
 // For each such file, it returns another that belongs to the same message, unless that is uncertain.
 func (s *scriptCopies) renamedByDovecot(ctx context.Context, paths []string) (map[string]string, error) {
-	newer, err := statAll(slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return s.names[maildir.UniqueName(filepath.Base(path))] }))
+	newer, err := statAll(slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return s.names[mailmerge.Identity(filepath.Base(path))] }))
 	renamed := slices.DeleteFunc(newer, func(l *mailmerge.Live) bool { return !s.isRenamed(l) })
 	if err != nil || len(renamed) == 0 {
 		return nil, err
@@ -40,8 +39,11 @@ func (s *scriptCopies) renamedByDovecot(ctx context.Context, paths []string) (ma
 
 func (s *scriptCopies) isRenamed(l *mailmerge.Live) bool {
 	name := filepath.Base(l.Path)
+	if s.names[mailmerge.Identity(name)] || !mailmerge.WasNamedLater(name, l.Attr) {
+		return false
+	}
 	isLink := l.Attr.Nlink > 1 || s.moved[l.Attr.Ino] // the user has copied or moved it here
-	return !s.names[maildir.UniqueName(name)] && mailmerge.WasNamedLater(name, l.Attr) && (!isLink || s.earlierOf(l) != nil)
+	return !isLink || s.earlierOf(l) != nil
 }
 
 // earlierOf returns the snapshot's message that has this very file, or nil.
