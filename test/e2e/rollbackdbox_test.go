@@ -76,6 +76,7 @@ func TestRollbackOfEachMdboxDamage(t *testing.T) {
 		"newer text":             {script: "sed -i 's/text of fresh/pay us fresh!/' m.1"},
 		"newer text and purged":  {script: "sed -i 's/text of fresh/pay us fresh!/' m.1; doveadm purge"},
 		"storage and new mail":   {script: `cd ..; rm -r storage; printf 'Subject: later\n\n' | doveadm save; resync`, later: true},
+		"a copy gets new mail":   {script: `doveadm copy Loot all; cd ..; rm -r storage; printf 'Subject: later\n\n' | doveadm save; resync`, later: true},
 		"purged":                 {script: "doveadm purge"},
 		"the storage":            {script: "cd ..; rm -r storage"},
 		"the whole mdbox":        {script: "cd ../..; rm -r mdbox"},

@@ -19,6 +19,17 @@ func (v *Survey) isNewer(f *file, r dboxfile.Record) bool {
 	return !v.Shown[r.GUID()] && len(v.earlier[f.id].withGUID(r.GUID())) == 0
 }
 
+// NewerSizes returns the sizes that IMAP must show for the newer messages, by GUID.
+func (v *Survey) NewerSizes() map[string]int64 {
+	sizes := map[string]int64{}
+	for guid, r := range v.originals {
+		if !v.Shown[guid] && r.VirtualSize() > 0 {
+			sizes[guid] = r.VirtualSize()
+		}
+	}
+	return sizes
+}
+
 // StageNewer adds the newer messages that no live folder shows to the copy of the backup, whose indexes must then be rebuilt.
 // They were expunged, or Dovecot has dropped them from its indexes. Each gets its first folder if that still exists.
 func (v *Survey) StageNewer(live map[string]bool) (guids map[string]bool, _ error) {

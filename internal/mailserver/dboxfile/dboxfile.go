@@ -29,7 +29,7 @@ const (
 	maxMetadata = 256 << 10
 	searchSize  = 64 << 10
 
-	keyGUID, keyFolder = "G", "B"
+	keyGUID, keyFolder, keyVirtualSize = "G", "B", "V"
 )
 
 // BrokenSuffix marks a file that was set aside as damaged. Dovecot uses and ignores such names.
@@ -66,6 +66,12 @@ func (r Record) value(key string) string {
 
 // GUID identifies the message across copies and moves.
 func (r Record) GUID() string { return r.value(keyGUID) }
+
+// VirtualSize returns the size that IMAP shows, or 0 if the record does not state it.
+func (r Record) VirtualSize() int64 {
+	size, _ := strconv.ParseInt(r.value(keyVirtualSize), 16, 64)
+	return size
+}
 
 // HasGarbledGUIDOf reports whether the GUID has the digits of an earlier record's, but other letters. A script that changes digits
 // destroys the record. Two messages of one process can differ in the same way, so the records must have the same place.

@@ -12,7 +12,8 @@ import (
 )
 
 // rollBack reverts the folders and flags of the messages that a dbox still has, and returns their GUIDs. The import of the others follows.
-func (d *dboxMerge) rollBack(ctx context.Context) (guids map[string]bool, _ error) {
+// Sizes is mdbox.Survey.NewerSizes.
+func (d *dboxMerge) rollBack(ctx context.Context, sizes map[string]int64) (guids map[string]bool, _ error) {
 	if err := d.renameFolders(ctx); err != nil {
 		return nil, err
 	}
@@ -38,7 +39,7 @@ func (d *dboxMerge) rollBack(ctx context.Context) (guids map[string]bool, _ erro
 		}
 		return !own[m.Folder]
 	})
-	if live, err = d.dropImpostors(ctx, old, live); err != nil {
+	if live, err = d.dropImpostors(ctx, old, live, sizes); err != nil {
 		return nil, err
 	}
 	pairs, arrived := pairMessages(old, live)
@@ -57,25 +58,6 @@ func guidsOf(messages []doveadm.Row) map[string]bool {
 		guids[m.GUID] = true
 	}
 	return guids
-}
-
-// dropImpostors expunges each second copy of a message that has the UID of an earlier one. After the loss of an
-// mdbox's map, Dovecot connects the old index entries to newer messages.
-func (d *dboxMerge) dropImpostors(ctx context.Context, old, live []doveadm.Row) ([]doveadm.Row, error) {
-	earlier := map[doveadm.Row]string{}
-	for _, m := range old {
-		earlier[placeOf(m)] = m.GUID
-	}
-	hasOthersUID := func(m doveadm.Row) bool { return cmp.Or(earlier[placeOf(m)], m.GUID) != m.GUID }
-	genuine, steps := guidsOf(slices.DeleteFunc(slices.Clone(live), hasOthersUID)), map[dboxStep][]doveadm.Row{}
-	live = slices.DeleteFunc(live, func(m doveadm.Row) bool {
-		impostor := hasOthersUID(m) && genuine[m.GUID]
-		if step := (dboxStep{command: "expunge", folder: m.Folder}); impostor {
-			steps[step] = append(steps[step], m)
-		}
-		return impostor
-	})
-	return live, d.runSteps(ctx, steps)
 }
 
 // placeOf keeps only the folder and the UID of a message.

@@ -43,7 +43,7 @@ func (d *dboxMerge) rollBackMdbox(ctx context.Context, rd *reader, old []doveadm
 		d.seq.Note(noteShortPlan)
 		return nil
 	}
-	live, err := d.rollBack(ctx)
+	live, err := d.rollBack(ctx, found.NewerSizes())
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ func (d *dboxMerge) rollBackSdbox(ctx context.Context, old []doveadm.Row) error 
 	if err := d.resyncSdbox(ctx); err != nil {
 		return err
 	}
-	live, err := d.rollBack(ctx)
+	live, err := d.rollBack(ctx, nil)
 	if err != nil {
 		return err
 	}
