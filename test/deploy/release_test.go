@@ -35,7 +35,7 @@ func newReleasedSite(t *testing.T) *site {
 	s2.change(s1.change(newServer + withKeys))
 	s1.run(checkKeyCopy)
 	s.hosts["witness"].change("pillarbox setup --witness --join " + s1.token())
-	s1.setTable(s1.openGuide("backup.md").take("Backups"))
+	s1.setTable(s1.openGuide("backup.md").take("Backups", "thin = true\n", "")) // 0.6 refuses the key
 	s1.openGuide("manual-setup.md").run("Add backups")
 	s1.startMailServers()
 	s2.startMailServers()
