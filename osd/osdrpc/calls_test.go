@@ -80,7 +80,9 @@ func TestCalls(t *testing.T) {
 		check("Freed", random[[]objstore.ChunkID](r), func() (any, error) { return c.Freed(ctx, pg, 9) }, pg, 9)
 		check("Orphans", random[[]objstore.Ino](r), func() (any, error) { return c.Orphans(ctx, pg, vol, 9) }, pg, vol, 9)
 		req, ch, p := random[objstore.Request](r), randomChange(r), random[objstore.Promise](r)
-		check("Apply", random[objstore.Result](r), func() (any, error) { return c.Apply(ctx, pg, req, ch, p) }, pg, req, ch, p)
+		received := req
+		_, received.MailHost = ch.(objstore.Relocation) // the caller is no admin
+		check("Apply", random[objstore.Result](r), func() (any, error) { return c.Apply(ctx, pg, req, ch, p) }, pg, received, ch, p)
 		check("Sync", nil, func() (any, error) { return nil, c.Sync(ctx, pg) }, pg)
 		check("Space", random[objstore.Disk](r), func() (any, error) { return c.Space(ctx) })
 		lock := random[locks.Lock](r)
