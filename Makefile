@@ -66,7 +66,8 @@ RUNNER = exec bin/test/runner $(TESTFLAGS)
 
 # Debug information and the compiler's own threads cost a third of a build's CPU time. All targets
 # use the same flags, so that they share Go's cache. Stack traces and profiles need no debug information.
-export GOFLAGS := '-gcflags=all=-dwarf=false -c=1' $(shell go env GOFLAGS)
+# With -trimpath, all checkouts on a machine share the cache too.
+export GOFLAGS := -trimpath '-gcflags=all=-dwarf=false -c=1' $(shell go env GOFLAGS)
 
 SHELL = /bin/bash
 .SHELLFLAGS = -eu -o pipefail -c
