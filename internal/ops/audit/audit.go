@@ -28,6 +28,9 @@ const (
 	Erase        Command = "erase"
 	EraseCancel  Command = "erase cancel"
 	Rollback     Command = "rollback"
+	Import       Command = "import"
+	Export       Command = "export"
+	Migrate      Command = "migrate"
 )
 
 // Words returns the words of an entry with the given arguments.
