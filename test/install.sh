@@ -7,6 +7,7 @@
 #   test/install.sh site     also for `make run-site`
 #   test/install.sh suites   also for `make test-suites`
 #   test/install.sh hosts    only the Debian roots of test/deploy
+#   test/install.sh dovecot24 only Debian 13's Dovecot, for a chroot
 #   test/install.sh full     also for `make test-full`
 #   test/install.sh kernels  for `make test-kernels`, `make test-cost` and `make bench-nfs`
 #
@@ -172,14 +173,15 @@ azurite() {
 # Dovecot 2.4 and its libraries from Debian 13, unpacked for a chroot.
 dovecot24() {
 	dir=/var/cache/pillarbox-test/dovecot24
-	[ ! -e $dir/.done ] || return 0
+	packages=base-files,dovecot-imapd,dovecot-lmtpd,dovecot-sieve,dovecot-flatcurve
+	[ "$(cat $dir/.done 2>/dev/null)" != $packages ] || return 0
 	apt_install mmdebstrap debian-archive-keyring
 	say "unpacking Dovecot 2.4 into $dir"
 	rm -rf $dir
-	mmdebstrap --variant=extract --include=base-files,dovecot-imapd,dovecot-lmtpd trixie $dir >"$cache/apt.log" 2>&1 </dev/null ||
+	mmdebstrap --variant=extract --include=$packages trixie $dir >"$cache/apt.log" 2>&1 </dev/null ||
 		{ cat "$cache/apt.log" >&2; die "mmdebstrap failed"; }
 	find $dir -type f -perm /6000 -exec chmod ug-s {} +
-	touch $dir/.done
+	echo $packages >$dir/.done
 }
 
 # host_root RELEASE PACKAGES [EXTRA...]: a minimal Debian with systemd, Postfix and Dovecot, which test/deploy boots
@@ -241,6 +243,7 @@ site) site_deps ;;
 suites) suite_deps ;;
 kernels) kernel_deps ;;
 hosts) host_roots ;;
+dovecot24) dovecot24 ;;
 full) suite_deps; apt_install man-db rpm; dovecot24; host_roots; containers ;;
-*) die "usage: test/install.sh run|compiler|test|site|suites|hosts|full|kernels" ;;
+*) die "usage: test/install.sh run|compiler|test|site|suites|hosts|dovecot24|full|kernels" ;;
 esac
