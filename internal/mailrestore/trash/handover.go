@@ -10,19 +10,23 @@ import (
 )
 
 // checkOneOwner refuses to hand over the mail of several people who have had one address. It
-// precedes all changes, because the trash of the present account comes first.
-func (r *restorer) checkOneOwner(ctx context.Context) (refusal error) {
+// precedes all changes, because the trash of the present account comes first. It also refuses if
+// an account is unavailable, because that account may return in time for the restore.
+func (r *restorer) checkOneOwner(ctx context.Context) error {
 	if !r.To.IsPath() || r.SameOwner {
 		return nil
 	}
 	newest := map[string]mailmerge.Owner{}
-	_ = r.trash.eachSelectedTree(ctx, func(t *tree) error { // the restore itself reports the accounts that it cannot read
-		if files, _ := r.Selected(t.Tree); len(files) > 0 && t.Volume != objstore.RootVolume {
-			refusal = r.compareOwner(ctx, t, newest)
+	err := r.trash.eachSelectedTree(ctx, func(t *tree) error {
+		if files, _ := r.Selected(t.Tree); len(files) == 0 || t.Volume == objstore.RootVolume {
+			return nil
 		}
-		return refusal
+		return r.compareOwner(ctx, t, newest)
 	})
-	return refusal
+	if isOutage(err) {
+		return fmt.Errorf("nothing was restored, because --to with a path must first check the owner of each account: %w", err)
+	}
+	return err
 }
 
 // compareOwner compares a volume with the newest one at its path, or else notes it as that.

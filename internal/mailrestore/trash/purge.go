@@ -49,6 +49,9 @@ func (m *Mount) purge(ctx context.Context, p merge.Period, dryRun bool) (total P
 		if !dryRun {
 			left, err = gone.purge(ctx, m)
 		}
+		if err != nil {
+			return markOutage(err)
+		}
 		held += len(left)
 		for _, f := range counted {
 			if !left[f.TrashID] {
@@ -56,7 +59,7 @@ func (m *Mount) purge(ctx context.Context, p merge.Period, dryRun bool) (total P
 				total.Bytes += f.Attr.Size
 			}
 		}
-		return err
+		return nil
 	})
 	if err == nil && held > 0 {
 		err = fmt.Errorf("a hold keeps deleted mail at %q (entries: %d); see 'pillarbox hold ls'", m.Path, held)

@@ -23,14 +23,17 @@ type restorer struct {
 // from it. It replaces only changed and unreadable messages. Of several entries with one name, it takes the newest.
 func (m *Mount) Restore(ctx context.Context, opt merge.RestoreOptions) (merge.Restored, error) {
 	run, err := m.NewRestore(m.NewSequence(opt.DryRun, opt.DovecotConf), opt)
-	r := &restorer{Restore: run, trash: m, gone: removal{}}
+	r := &restorer{Restore: run, trash: m}
 	if err != nil {
 		return r.Result, err
 	}
 	if err := r.checkOneOwner(ctx); err != nil {
 		return r.Result, err
 	}
-	err = m.eachSelectedTree(ctx, func(t *tree) error { return r.fromTrash(ctx, t) })
+	err = m.eachSelectedTree(ctx, func(t *tree) error {
+		r.gone = removal{} // the entries of an interrupted account stay in the trash
+		return markOutage(r.fromTrash(ctx, t))
+	})
 	if err == nil {
 		r.ReportLeftClosed()
 		err = r.finishAll(ctx)

@@ -22,7 +22,7 @@ func (m *Mount) selects(p merge.Period, path string, deleted int64) bool {
 
 // eachTree calls fn for each volume that may have trash at the path, the root volume last.
 // It fails with objstore.NotFound if the path neither exists nor is in the trash, under any spelling.
-// If accounts cannot be read, it visits the others and then fails.
+// If accounts cannot be read, or fn returns an outageError for them, it visits the others and then fails.
 func (m *Mount) eachTree(ctx context.Context, fn func(*tree) error) error {
 	given := m.Path
 	for _, m.Path = range merge.Spellings(given) {
@@ -68,35 +68,42 @@ func (m *Mount) eachTreeAtPath(ctx context.Context, fn func(*tree) error) error 
 		}
 		return fn(t)
 	}
-	var unavailable []error
-	var skipped string
+	skipped := skippedAccounts{paths: map[string]bool{}}
+	visitAccount := func(t *tree) error {
+		err := visit(t)
+		if errors.As(err, new(outageError)) && ctx.Err() == nil {
+			skipped.addInterrupted(t.Top, err)
+			return nil
+		}
+		return err
+	}
 	var partial []*tree // these come last, so that a restore prefers the original of a message
 	for _, a := range accounts {
-		if a.top.Path == skipped { // a restore would put this older account in the place of the newer one
+		if skipped.paths[a.top.Path] { // a restore would put this older account in the place of the newer one
 			continue
 		}
 		t, err := m.accountTree(ctx, a)
-		if err != nil && ctx.Err() == nil {
-			unavailable = append(unavailable, fmt.Errorf("%q: %w", a.top.Path, err))
-			skipped = a.top.Path
-			continue
-		}
-		if err == nil && t != nil && t.isPartialCopy() {
-			partial = append(partial, t)
-		} else if err == nil && t != nil {
-			err = visit(t)
-		}
-		if err != nil {
+		switch {
+		case err != nil && ctx.Err() != nil:
 			return err
+		case err != nil:
+			skipped.addUnread(a.top, err)
+		case t == nil:
+		case t.isPartialCopy():
+			partial = append(partial, t)
+		default:
+			if err := visitAccount(t); err != nil {
+				return err
+			}
 		}
 	}
 	for _, t := range partial {
-		if err := visit(t); err != nil {
+		if err := visitAccount(t); err != nil {
 			return err
 		}
 	}
-	if len(unavailable) > 0 { // the root volume's entries must stay, because they lead to removed accounts
-		return fmt.Errorf("unavailable accounts were skipped (%d), such as %w", len(unavailable), unavailable[0])
+	if err := skipped.err(); err != nil { // the root volume's entries must stay, because they lead to removed accounts
+		return err
 	}
 	if err := visit(root); err != nil || missing == nil {
 		return err
