@@ -15,6 +15,18 @@ import (
 // eachMessage calls fn for the messages of an mbox, or of a folder's .eml files. It passes the errors of
 // single .eml files to soft, and stops if that returns them.
 func (e *entry) eachMessage(soft func(error) error, fn func(*mboxFile, *segment) error) error {
+	return e.eachSegment(soft, func(m *mboxFile, seg *segment) error {
+		if seg.FromGoogle && e.takeout != nil {
+			e.takeout.apply(seg)
+		} else if seg.FromGoogle {
+			labelRules{language: languageOf(seg.Gmail)}.apply(seg)
+		}
+		return fn(m, seg)
+	})
+}
+
+// eachSegment is eachMessage without the effects of Gmail's labels.
+func (e *entry) eachSegment(soft func(error) error, fn func(*mboxFile, *segment) error) error {
 	if e.emls != nil {
 		for _, path := range e.emls {
 			if err := soft(visitEml(path, fn)); err != nil {
@@ -33,12 +45,12 @@ func (e *entry) eachMessage(soft func(error) error, fn func(*mboxFile, *segment)
 
 // foldersOf returns the folders that get a message, relative to the destination.
 func (e *entry) foldersOf(seg *segment) []string {
-	if !e.takeout {
+	if e.takeout == nil {
 		return []string{e.rel}
 	}
 	folders := slices.Clone(seg.Labels.folders)
 	if len(folders) == 0 {
-		folders = []string{".Archive"}
+		folders = []string{e.takeout.special.dir(archiveUse)}
 	}
 	for i, dir := range folders {
 		folders[i] = filepath.Join(e.rel, dir)
@@ -109,7 +121,7 @@ func (c *conversion) digest(m *mboxFile, seg *segment) (digest, error) {
 			return d, nil
 		}
 	}
-	h := textHasher{exact: sha256.New()}
+	h := digester{hash: sha256.New()}
 	err := seg.writeMessage(&h, m)
 	return h.digest(), err
 }
@@ -138,7 +150,7 @@ func (c *conversion) open(e *entry, rel string) (*liveFolder, error) {
 }
 
 func (c *conversion) submit(e *entry, it *item, m *mboxFile, bytes int64) error {
-	if e.takeout {
+	if e.takeout != nil {
 		key := keyOf(it.rel)
 		if c.labelled[key] {
 			return c.count(bytes, nil)
@@ -193,7 +205,7 @@ func (e *entry) placeOf(m *mboxFile, seg *segment, folder string) (place string,
 	switch {
 	case e.emls != nil:
 		return filepath.Join(folder, filepath.Base(m.path)), seg.From
-	case e.takeout:
+	case e.takeout != nil:
 		return folder, 0
 	}
 	return folder, seg.From

@@ -168,6 +168,7 @@ func FuzzMessageHeader(f *testing.F) {
 	f.Add("X-Gmail-Labels: Inbox,\"a/../b\",=?UTF-8?Q?=2F?=\nReceived: x; 5 Mar 2019 10:00 GMT+01:00\n\ntext")
 	f.Fuzz(func(t *testing.T, text string) {
 		seg, err := indexMessage(strings.NewReader(text), int64(len(text)))
+		labelRules{language: languageOf(seg.Gmail)}.apply(&seg)
 		unsafe := func(dir string) bool {
 			return dir[0] != '.' || strings.Contains(dir, "..") || strings.ContainsAny(dir, "/\x00")
 		}

@@ -26,7 +26,7 @@ const (
 )
 
 // labelLanguages has Gmail's own labels, which Google Takeout writes in the user's language.
-var labelLanguages = []map[string]labelRole{
+var labelLanguages = []language{
 	{
 		"Inbox": inboxLabel, "Sent": sentLabel, "Draft": draftLabel, "Drafts": draftLabel, "Spam": spamLabel, "Trash": trashLabel, "Bin": trashLabel,
 		"Starred": starredLabel, "Important": importantLabel, "Unread": unreadLabel, "Opened": idleLabel, "Archived": idleLabel,
@@ -56,7 +56,6 @@ const maxFileName = 255
 type labelling struct {
 	folders []string // as Maildir++ directories
 	own     []string // the labels that are not Gmail's
-	known   bool     // it has a label that shows a known language
 }
 
 func parseLabels(field string) (labels []string) {
@@ -75,24 +74,6 @@ func parseLabels(field string) (labels []string) {
 	return labels
 }
 
-// languageOf returns the language that has the most of some labels, or nil. A user's own label may be
-// one of Gmail's in another language.
-func languageOf(labels []string) (best map[string]labelRole) {
-	most := 0
-	for _, language := range labelLanguages {
-		n := 0
-		for _, label := range labels {
-			if _, has := language[label]; has {
-				n++
-			}
-		}
-		if n > most {
-			best, most = language, n
-		}
-	}
-	return best
-}
-
 // labelFolder returns the directory for a user's label, or "" if no folder can have its name.
 func labelFolder(label string) string {
 	levels := strings.FieldsFunc(label, func(r rune) bool { return r == '/' })
@@ -102,41 +83,51 @@ func labelFolder(label string) string {
 	return folderDir(levels)
 }
 
-// takeout turns Gmail's labels into flags and folders. Like Gmail, it shows spam and deleted mail nowhere else.
-func (h *header) takeout(s *state) (l labelling) {
-	labels := parseLabels(h.gmail)
-	language := languageOf(labels)
+// labelRules turn the labels of one Takeout into flags and folders.
+type labelRules struct {
+	language language
+	special  specialFolders
+}
+
+// apply sets the flags, keywords and folders of a message. Like Gmail, it shows spam and deleted mail nowhere else.
+func (r labelRules) apply(seg *segment) {
+	var s state
+	var l labelling
 	var has [idleLabel + 1]bool
-	for _, label := range labels {
-		if role, gmails := language[label]; gmails {
+	for _, label := range seg.Gmail {
+		if role, gmails := r.language[label]; gmails {
 			has[role] = true
-			l.known = l.known || role != spamLabel && role != importantLabel // many languages share these
 		} else if keyword, is := strings.CutPrefix(label, "IMAP_"); is && keyword != "" {
 			s.addKeyword(keyword)
 		} else {
 			l.own, l.folders = append(l.own, label), append(l.folders, labelFolder(label))
 		}
 	}
-	s.set('S', (language != nil || len(labels) == 0) && !has[unreadLabel])
+	s.set('S', (r.language != nil || len(seg.Gmail) == 0) && !has[unreadLabel])
 	s.set('F', has[starredLabel])
 	s.set('D', has[draftLabel])
 	if has[importantLabel] {
 		s.addKeyword("$Important")
 	}
-	for role, dir := range []string{inboxLabel: ".", sentLabel: ".Sent", draftLabel: ".Drafts"} {
-		if has[role] {
-			l.folders = append(l.folders, dir)
-		}
+	if has[inboxLabel] {
+		l.folders = append(l.folders, ".")
+	}
+	if has[sentLabel] {
+		l.folders = append(l.folders, r.special.dir(sentUse))
+	}
+	if has[draftLabel] {
+		l.folders = append(l.folders, r.special.dir(draftsUse))
 	}
 	slices.Sort(l.folders)
 	l.folders = slices.DeleteFunc(slices.Compact(l.folders), func(dir string) bool { return dir == "" })
 	switch {
 	case has[trashLabel]:
-		l.folders, l.own = []string{".Trash"}, nil
+		l = labelling{folders: []string{r.special.dir(trashUse)}}
 	case has[spamLabel]:
-		l.folders, l.own = []string{".Junk"}, nil
+		l = labelling{folders: []string{r.special.dir(junkUse)}}
 	case len(l.folders) == 0:
-		l.folders = []string{".Archive"}
+		l.folders = []string{r.special.dir(archiveUse)}
 	}
-	return l
+	s.applyTo(seg)
+	seg.Labels = l
 }

@@ -33,6 +33,7 @@ type mailbox struct {
 	account string // on a store
 	top     string // the Maildir that has the inbox, if it is known
 	nests   bool   // its folders are plain subdirectories
+	special specialFolders
 	owner   *owner // of the copies; nil keeps the source's owners
 
 	user   *doveadm.User // nil if Dovecot does not know the account

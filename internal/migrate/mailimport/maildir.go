@@ -22,6 +22,9 @@ func (r *run) makeMaildir(e *entry) error {
 	if e.kind == mboxKind && e.rel != "." || e.src == r.opt.Src && e.kind == mboxKind && !r.isMount && isEmptyDir(root) {
 		dirs = append([]string{""}, dirs...)
 	}
+	if e.kind == inboxKind && (e.rel != "." || !r.keepsTop()) { // the keyword list and the subscriptions get the directory's owner
+		dirs = append([]string{""}, dirs...)
+	}
 	for _, d := range dirs {
 		path := filepath.Join(root, d)
 		r.j.touch(filepath.Dir(path))
@@ -91,7 +94,7 @@ func (r *run) noteMbox(e *entry) error {
 	}
 	defer func() { _ = f.Close() }()
 	sum := crc32.New(castagnoli)
-	if e.takeout { // release 0.6 has put its messages into one folder
+	if e.takeout != nil { // release 0.6 has put its messages into one folder
 		_, _ = io.WriteString(sum, "labels") // a hash does not fail
 	}
 	rec, known := r.j.mbox(e.key)

@@ -27,11 +27,20 @@ type segment struct {
 	Exported bool      // package mailexport has written it
 
 	Keywords []string
-	Labels   labelling // if it is from Google Takeout
 	UID      uint32
 	Base     *uidBase // set if an IMAP server managed the mbox
 	Doubts   []doubt  // about the lines up to Next
+
+	FromGoogle bool
+	Gmail      []string  // its labels
+	Labels     labelling // see labelRules.apply
+
+	FromThunderbird bool
 }
+
+// hasLooseDate reports whether another export may give the message another arrival date. Without one it gets
+// the time of its file, and Thunderbird dates a message when it writes it to a folder.
+func (seg *segment) hasLooseDate() bool { return seg.Arrival.IsZero() || seg.FromThunderbird }
 
 // errNotMbox says that a file does not begin with a line "From ".
 var errNotMbox = errors.New(`not an mbox: no line "From " at its beginning`)

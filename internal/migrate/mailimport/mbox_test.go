@@ -21,6 +21,9 @@ func parse(t testing.TB, box string) (texts []string, segs []segment) {
 		if err := s.writeMessage(&b, r); err != nil {
 			return err
 		}
+		if s.FromGoogle {
+			labelRules{language: languageOf(s.Gmail)}.apply(&s)
+		}
 		texts, segs = append(texts, b.String()), append(segs, s)
 		return nil
 	})

@@ -143,6 +143,12 @@ func (s *state) set(flag byte, on bool) {
 	}
 }
 
+func (s *state) applyTo(seg *segment) {
+	slices.Sort(s.flags)
+	seg.Flags, seg.Keywords = string(slices.Compact(s.flags)), s.keywords
+	seg.Old = s.old || len(s.flags)+len(s.keywords) > 0
+}
+
 // addKeyword turns a label into an IMAP atom.
 func (s *state) addKeyword(label string) {
 	if _, encoded := maildir.DecodeName(label); !encoded {
@@ -162,17 +168,16 @@ func (h *header) fill(seg *segment, separator string) {
 	switch managed := seg.Base != nil; {
 	case !managed && h.mozilla != "":
 		h.thunderbird(&s)
+		seg.FromThunderbird = true
 	case !managed && h.fromGoogle:
-		seg.Labels = h.takeout(&s)
+		seg.FromGoogle, seg.Gmail = true, parseLabels(h.gmail)
 	case !managed && strings.Contains(h.evolution, "-"):
 		h.evolutionFlags(&s)
 	default:
 		h.statusFlags(&s)
 	}
-	slices.Sort(s.flags)
-	seg.Flags, seg.Keywords, seg.UID = string(slices.Compact(s.flags)), s.keywords, parseNumber(h.uid, 10)
-	seg.Old = s.old || len(s.flags)+len(s.keywords) > 0
-	seg.Arrival = h.arrival(separator)
+	s.applyTo(seg)
+	seg.UID, seg.Arrival = parseNumber(h.uid, 10), h.arrival(separator)
 	seg.Internal = seg.From == 0 && h.isInternal()
 }
 

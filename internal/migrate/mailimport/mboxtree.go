@@ -25,6 +25,8 @@ type listing struct {
 	mboxes  []string
 	empty   []string // files that may be empty mboxes
 	emls    []string // paths of messages, sorted
+
+	thunderbirds bool // see isThunderbirdFolder
 }
 
 func (l *listing) has(names ...string) bool {
@@ -35,7 +37,7 @@ func (l *listing) hasInbox() bool {
 	return slices.ContainsFunc(l.entries, func(d fs.DirEntry) bool {
 		name := d.Name()
 		return isInbox(mboxName(name)) && (slices.Contains(l.mboxes, name) || slices.Contains(l.empty, name) || d.IsDir() && name != mboxName(name))
-	}) || l.isOutlooks()
+	}) || l.isOutlooks() || l.hasThunderbirdInbox()
 }
 
 // isOutlooks reports whether the directory has an inbox as 'readpst -r' writes it.
@@ -50,7 +52,7 @@ func (l *listing) isUsers() bool { return l.hasInbox() || l.has(subscriptionFile
 
 // looksLikeFolders reports whether a mail server or reader has left its traces.
 func (l *listing) looksLikeFolders() bool {
-	return l.isUsers() || slices.Contains(l.mboxes, "mbox") || l.has(maildir.MboxIndexes) ||
+	return l.isUsers() || l.thunderbirds || slices.Contains(l.mboxes, "mbox") || l.has(maildir.MboxIndexes) ||
 		slices.ContainsFunc(l.entries, func(d fs.DirEntry) bool {
 			_, parent := parentName(d.Name())
 			return d.IsDir() && parent || strings.HasSuffix(d.Name(), ".msf")
@@ -61,6 +63,14 @@ func (l *listing) looksLikeFolders() bool {
 func (w *walker) list(path string, entries []fs.DirEntry) *listing {
 	l := &listing{path: path, entries: entries}
 	if l.isOtherLayout() {
+		return l
+	}
+	l.thunderbirds = isThunderbirdFolder(path, entries)
+	if l.thunderbirds {
+		var err error
+		if l.emls, err = thunderbirdMessages(path); err != nil {
+			w.fail(fmt.Errorf("read a directory: %w", err))
+		}
 		return l
 	}
 	for _, d := range entries {
@@ -103,6 +113,7 @@ type mailTree struct {
 	folders     []folder
 	converted   []string // paths that need no copy
 	indexes     []string
+	products    []string // see otherProducts
 }
 
 // convert visits the mbox files of a directory, and those below it that belong to the
@@ -113,7 +124,8 @@ func (w *walker) convert(dir *entry, entries []fs.DirEntry) error {
 		return w.convertEach(dir, l, slices.Concat(l.mboxes, l.empty))
 	}
 	explicit := w.opt.Mbox == Account && dir.rel == "."
-	account := explicit || dir.rel == "." && isMaildirName(w.opt.Dst) && !l.has(homeNames...)
+	account := explicit || dir.rel == "." && (w.intoMailbox || isMaildirName(w.opt.Dst)) && !l.has(homeNames...)
+	w.mailOnly = w.mailOnly || account && w.intoMailbox
 	known := account || l.looksLikeFolders()
 	if !account && l.isHome() && (dir.rel != "." || l.has(homeNames...) || len(l.mboxes) == 0) {
 		return w.convertHome(dir, l)
@@ -181,7 +193,8 @@ func (w *walker) convertEach(dir *entry, l *listing, names []string) error {
 	}
 	taken := w.remaining(l)
 	for _, name := range names {
-		if err := w.visitMbox(dir, folder{src: filepath.Join(dir.src, name)}, uncompressedName(name), taken, false); err != nil {
+		f := folder{src: filepath.Join(dir.src, name)}
+		if err := w.visitMbox(dir, f, uncompressedName(name), taken, w.labelRulesFor(f), false); err != nil {
 			return err
 		}
 	}
@@ -209,12 +222,15 @@ func (w *walker) collect(t *mailTree, l *listing, parent []string) (whole bool) 
 		}
 		t.folders, t.mboxes = append(t.folders, f), t.mboxes+1
 	}
+	products := w.otherProducts(l)
 	for _, d := range l.entries {
 		name, path := d.Name(), filepath.Join(l.path, d.Name())
 		switch _, isEml := slices.BinarySearch(l.emls, path); {
 		case w.converted[path]: // a tree further up has it
 			continue
-		case isEml:
+		case isEml, l.thunderbirds && maildir.IsPart(name):
+		case slices.Contains(products, name):
+			t.products = append(t.products, path)
 		case slices.Contains(l.mboxes, name) || slices.Contains(l.empty, name):
 			t.folders = append(t.folders, folder{src: path, levels: t.levelsOf(l, name, parent)})
 		case isMboxIndex(name) || isClutter(name):
@@ -265,7 +281,7 @@ func (w *walker) collectDir(t *mailTree, path string, parent []string) (whole bo
 		return false
 	}
 	before := *t
-	if len(entries) == 0 && !subfolders {
+	if isEmpty := len(entries) == 0 || l.thunderbirds && len(l.emls) == 0; isEmpty && !subfolders {
 		t.folders = append(t.folders, folder{src: path, levels: levels})
 	}
 	whole = w.collect(t, l, levels)
@@ -295,9 +311,13 @@ func (w *walker) convertTree(dir *entry, l *listing, t *mailTree) error {
 	for _, path := range t.indexes {
 		w.note(Notice{Kind: Skipped, Path: path, Reason: "an index or other metadata, not mail"})
 	}
+	for _, path := range t.products {
+		w.note(Notice{Kind: Skipped, Path: path, Reason: "not mail, but another product of Google Takeout"})
+	}
+	rules, special := w.labelRulesFor(t.folders...), w.useSpecialFolders(dir, t)
 	root := &entry{kind: inboxKind, src: dir.src, rel: dir.rel, st: dir.st}
 	if taken[maildir.SubscriptionsFile] == "" {
-		root.subscriptions = w.subscriptions(dir, t)
+		root.subscriptions = w.subscriptions(dir, t, special)
 	}
 	if err := w.visit(root); err != nil {
 		return err
@@ -317,7 +337,7 @@ func (w *walker) convertTree(dir *entry, l *listing, t *mailTree) error {
 		case slices.ContainsFunc(f.levels, func(level string) bool { return strings.Contains(level, ".") }) || f.levels[0][0] == '~':
 			w.note(Notice{Kind: Warning, Path: f.src, Reason: fmt.Sprintf("the folder is named %s, because Maildir++ allows no dot and no leading tilde", displayName(to))})
 		}
-		if err := w.visitMbox(dir, f, to, taken, true); err != nil {
+		if err := w.visitMbox(dir, f, to, taken, rules, true); err != nil {
 			return err
 		}
 	}
@@ -330,9 +350,24 @@ func (w *walker) convertTree(dir *entry, l *listing, t *mailTree) error {
 	return nil
 }
 
+// useSpecialFolders gives folders such as Sent Items the names that the user's mail server has for them.
+func (w *walker) useSpecialFolders(dir *entry, t *mailTree) renames {
+	if !w.intoMailbox || dir.rel != "." {
+		return nil
+	}
+	special := w.special.renamesFor(slices.DeleteFunc(slices.Clone(t.folders), func(f folder) bool { return w.takeouts[f.src] }))
+	for i, f := range t.folders {
+		t.folders[i].levels = special.apply(f.levels)
+		if renamed := special[folderDir(f.levels)]; renamed != nil && !w.takeouts[f.src] {
+			w.note(Notice{Kind: Special, Path: f.src, Reason: fmt.Sprintf("it becomes %s, the mail server's folder for such mail", displayName(folderDir(renamed)))})
+		}
+	}
+	return special
+}
+
 // subscriptions converts the user's list. Without one, it subscribes to every folder,
 // because most IMAP clients show no others.
-func (w *walker) subscriptions(dir *entry, t *mailTree) (paths []string) {
+func (w *walker) subscriptions(dir *entry, t *mailTree, special renames) (paths []string) {
 	for _, name := range subscriptionFiles {
 		path := filepath.Join(dir.src, name)
 		if st, err := os.Lstat(path); err != nil || !st.Mode().IsRegular() {
@@ -345,7 +380,11 @@ func (w *walker) subscriptions(dir *entry, t *mailTree) (paths []string) {
 		if err != nil {
 			w.fail(fmt.Errorf("read the subscriptions: %w", err))
 		}
-		return convertSubscriptions(string(text))
+		paths = convertSubscriptions(string(text))
+		for i, path := range paths {
+			paths[i] = folderPath(special.apply(strings.Split(path, ".")))
+		}
+		return paths
 	}
 	for _, f := range t.folders {
 		if path := folderPath(f.levels); !w.takeouts[f.src] && utf8.ValidString(strings.Join(f.levels, "")) && !slices.Contains(paths, path) {
@@ -356,15 +395,18 @@ func (w *walker) subscriptions(dir *entry, t *mailTree) (paths []string) {
 }
 
 // visitMbox visits a folder that becomes the directory to. In a tree, a Takeout has its folders beside the others.
-func (w *walker) visitMbox(dir *entry, f folder, to string, taken map[string]string, inTree bool) error {
-	e := &entry{kind: mboxKind, src: f.src, rel: filepath.Join(dir.rel, to), folder: displayName(to), emls: f.emls, takeout: w.takeouts[f.src]}
+func (w *walker) visitMbox(dir *entry, f folder, to string, taken map[string]string, rules *labelRules, inTree bool) error {
+	e := &entry{kind: mboxKind, src: f.src, rel: filepath.Join(dir.rel, to), folder: displayName(to), emls: f.emls}
+	if w.takeouts[f.src] {
+		e.takeout = rules
+	}
 	if other, ok := taken[to]; ok && (f.emls == nil || !filepath.IsAbs(other)) { // messages can join an mbox
 		w.fail(fmt.Errorf("mbox %s and %s would both become %q; rename one of them", f.src, other, to))
 		return nil
 	} else if f.emls == nil {
 		taken[to] = f.src
 	}
-	if e.key = e.rel; e.takeout && inTree {
+	if e.key = e.rel; e.takeout != nil && inTree {
 		e.rel, e.folder = dir.rel, "INBOX"
 	}
 	if err := uncached.Lstat(e.src, &e.st); err != nil {

@@ -35,14 +35,13 @@ type sourcePlan struct {
 	messages int64
 	folders  map[string]*folderPlan // by rel
 
-	labels     map[string]int64 // of a Takeout: the messages with each label that is not Gmail's
-	understood bool             // Gmail's own labels are in a known language
+	labels map[string]int64 // of a Takeout: the messages with each label that is not Gmail's
 }
 
 // scanMbox counts the messages of an entry, and lists its folders in the report.
 func (r *run) scanMbox(ctx context.Context, e *entry, fail func(error)) error {
 	p := sourcePlan{format: "mbox", folders: map[string]*folderPlan{}, labels: map[string]int64{}}
-	if !e.takeout {
+	if e.takeout == nil {
 		p.folders[e.rel] = r.planFolder(ctx, e.rel)
 	}
 	var lines lineCounter
@@ -104,8 +103,7 @@ func (r *run) planMessage(ctx context.Context, e *entry, seg *segment, p *source
 			r.rep.Bytes += seg.Next - seg.From
 		}
 	}
-	if e.takeout {
-		p.understood = p.understood || seg.Labels.known
+	if e.takeout != nil {
 		for _, label := range seg.Labels.own {
 			p.labels[label]++
 		}
@@ -119,7 +117,7 @@ func (r *run) reportPlan(e *entry, p *sourcePlan) {
 	if p.messages == 1 && e.emls == nil && e.src != r.opt.Src && isMessageNumber(filepath.Base(e.src)) {
 		warn("it becomes a folder, but looks like one message of an MH folder; join those into one mbox first, for example with packf")
 	}
-	if len(p.labels) > 0 && !p.understood {
+	if len(p.labels) > 0 && e.takeout.language == nil {
 		warn("Gmail's own labels are in an unknown language, so they become folders and the mail is unread; set Gmail to English, and export it again")
 	}
 	for _, label := range slices.Sorted(maps.Keys(p.labels)) {

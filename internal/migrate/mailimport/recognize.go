@@ -30,6 +30,9 @@ func isMaildir(path string, list []fs.DirEntry) bool {
 			return true
 		}
 	}
+	if parts > 0 && isThunderbirdFolder(path, list) {
+		return false
+	}
 	return parts == len(maildir.Parts) || parts > 0 && (parts == len(list) && filepath.Base(path)[0] == '.' || holdsMessages(path+"/cur") || holdsMessages(path+"/new"))
 }
 
@@ -44,15 +47,20 @@ func isDbox(path string) bool {
 	return err == nil
 }
 
-func holdsMessages(dir string) bool {
+// sampleNames returns some names in a directory.
+func sampleNames(dir string) []string {
 	const sample = 20
 	f, err := os.Open(dir)
 	if err != nil {
-		return false
+		return nil
 	}
 	defer func() { _ = f.Close() }()   // it was only read
 	names, _ := f.Readdirnames(sample) // the walk reports errors
-	return slices.ContainsFunc(names, func(name string) bool { return maildir.SuggestsMaildir(name) || alteredName.MatchString(name) })
+	return names
+}
+
+func holdsMessages(dir string) bool {
+	return slices.ContainsFunc(sampleNames(dir), func(name string) bool { return maildir.SuggestsMaildir(name) || alteredName.MatchString(name) })
 }
 
 // maildirName restores the colon in the name of a message.

@@ -41,6 +41,7 @@ type run struct {
 	subscriptions map[string][]string // see subscribeLater; by rel
 	to            *onmount.Target     // see target
 	swept         map[pathKey]bool    // destination directories
+	languages     map[string]language // of each Takeout, by the path of its first mbox
 
 	mu          sync.Mutex // guards what follows
 	rep         Report
@@ -56,7 +57,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	r := &run{opt: o, split: map[string]bool{}, current: map[pathKey]bool{}, subscriptions: map[string][]string{}, swept: map[pathKey]bool{}}
+	r := &run{opt: o, split: map[string]bool{}, current: map[pathKey]bool{}, subscriptions: map[string][]string{}, swept: map[pathKey]bool{}, languages: map[string]language{}}
 	r.rep = Report{Source: o.Src, Destination: o.Dst, Refused: map[string]int{}, Errors: []string{}, Notices: []Notice{}}
 	for _, n := range o.Store.Misfits(o.Src, o.Dst) {
 		if o.Warn != nil && (!n.Obstacle || !o.Refuse) {

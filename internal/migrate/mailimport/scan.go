@@ -17,6 +17,7 @@ const (
 	Unconverted NoticeKind = "unconverted" // copied as it is
 	Warning     NoticeKind = "warning"
 	Label       NoticeKind = "label"   // a label of Gmail becomes a folder
+	Special     NoticeKind = "special" // a folder gets the name that the mail server has for its use
 	Private     NoticeKind = "private" // copies have lost rights for the group or for others
 	Extra       NoticeKind = "extra"   // in the destination; see Options.Delete
 	Deleted     NoticeKind = "deleted" // from the destination
@@ -81,9 +82,12 @@ func (r *run) scan(ctx context.Context, clashes *clashes) error {
 		}
 		return nil
 	})
-	w.note = r.note
+	w.note, w.scans = r.note, true
 	if err := w.run(); err != nil {
 		return err
+	}
+	if w.skippedFiles && r.rep.Files+r.rep.Mboxes+r.rep.EmlFiles == 0 {
+		r.note(Notice{Kind: Warning, Path: r.opt.Src, Obstacle: true, Reason: "it has no Maildir, mbox or .eml file; unpack or convert the export first"})
 	}
 	err := r.twins.finish(ctx)
 	r.rep.Twins, r.rep.Moved = int64(len(r.twins.present)), int64(len(r.twins.misplaced))

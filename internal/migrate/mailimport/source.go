@@ -130,6 +130,8 @@ type content struct {
 	other                string // describes anything else
 }
 
+const notMbox = "not an mbox"
+
 func sniff(path string) (content, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -159,7 +161,7 @@ func sniff(path string) (content, error) {
 	case startsHeader(text):
 		return content{message: true, other: "a single message, or an mbox without its first From line"}, nil
 	}
-	return content{other: "not an mbox"}, nil
+	return content{other: notMbox}, nil
 }
 
 // isTakeout reports whether Google has written the first message of an mbox, and no mail program has managed it since.

@@ -2,7 +2,6 @@ package mailimport
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"os"
@@ -39,10 +38,10 @@ type twins struct {
 type offer struct {
 	key, folder string // see keyFor
 	date, size  int64  // of the copy; seconds and bytes
-	undated     bool   // its date is only the time of the source's file
+	looseDate   bool   // see segment.hasLooseDate
 	bytes       int64  // its share of Report.Bytes
 	copied      bool   // by an earlier run, so that this one would not bring it back
-	sum         textSum
+	sums        fingerprint
 	file        string // of a Maildir; it is hashed only when needed
 }
 
@@ -133,14 +132,14 @@ func (t *twins) offerConverted(e *entry, m *mboxFile, seg *segment) error {
 	if t.top == "" || seg.Internal {
 		return nil
 	}
-	h := textHasher{exact: sha256.New(), findsText: true}
-	if err := seg.writeMessage(&h, m); err != nil {
+	text, err := seg.text(m)
+	if err != nil {
 		return err
 	}
-	d, text := h.digest(), h.textSum()
-	t.digests[digestKey(m, seg)] = d
+	sums := fingerprintOf(text)
+	t.digests[digestKey(m, seg)] = sums.exact
 	for _, rel := range e.foldersOf(seg) {
-		t.add(e.message(t.j, m, seg, rel, seg.Flags, d), offer{undated: seg.Arrival.IsZero(), bytes: seg.Next - seg.From, sum: text})
+		t.add(e.message(t.j, m, seg, rel, seg.Flags, sums.exact), offer{looseDate: seg.hasLooseDate(), bytes: seg.Next - seg.From, sums: sums})
 	}
 	return nil
 }
@@ -168,7 +167,7 @@ func (t *twins) compare(ctx context.Context, top string, offers []*offer) error 
 		l, missing := search.found[o.key], search.missing[o.key]
 		switch {
 		case l == nil:
-		case t.moves(o, l):
+		case search.moves(o, l):
 			t.misplaced[o.key], t.paths[l.Path] = l.Path, true
 		default:
 			t.present[o.key], t.paths[l.Path] = true, true

@@ -37,12 +37,6 @@ func (d *destination) imported(o *offer) bool { return d.lists(o.folder, o.key) 
 // owns reports whether an earlier run has put a message into its present folder.
 func (d *destination) owns(l *mailmerge.Live) bool { return d.lists(l.Folder(), l.Path) }
 
-// moves reports whether a twin gets the folder and the flags that the source has. The user's changes to
-// a copy that the journal lists are newer than the source, so they stay.
-func (d *destination) moves(o *offer, l *mailmerge.Live) bool {
-	return d.delete && !d.imported(o) && within(d.root, l.Path) && int64(l.Attr.Size) == o.size
-}
-
 // twinSearch compares the offers with one user's Maildir. It reads only the messages that a clue points to.
 type twinSearch struct {
 	destination
@@ -56,7 +50,7 @@ type twinSearch struct {
 	// The messages that are no offer's own copy. They move to byText when an offer has their clue.
 	unread map[clue][]*mailmerge.Live
 	byText map[clue]map[textSum][]*mailmerge.Live
-	sums   map[*mailmerge.Live]textSum
+	sums   map[*mailmerge.Live]fingerprint
 	taken  map[*mailmerge.Live]bool
 }
 
@@ -68,7 +62,7 @@ type clue struct {
 
 func (o *offer) clues() []clue {
 	clues := []clue{{date: o.date}, {name: uniqueName(o.key)}}
-	if o.undated {
+	if o.looseDate {
 		clues = append(clues, clue{size: o.size})
 	}
 	return clues
@@ -143,7 +137,7 @@ func (s *twinSearch) isReflaggedInSource(o *offer, l *mailmerge.Live) bool {
 
 func (s *twinSearch) index(ctx context.Context, to mailmerge.Target, others []*mailmerge.Live) error {
 	s.unread, s.byText = map[clue][]*mailmerge.Live{}, map[clue]map[textSum][]*mailmerge.Live{}
-	s.sums, s.taken = map[*mailmerge.Live]textSum{}, map[*mailmerge.Live]bool{}
+	s.sums, s.taken = map[*mailmerge.Live]fingerprint{}, map[*mailmerge.Live]bool{}
 	for _, l := range others {
 		attr, err := to.Stat(ctx, l.Path)
 		if err != nil {
@@ -182,6 +176,13 @@ func (s *twinSearch) match(ctx context.Context, offers []*offer) error {
 	return nil
 }
 
+// moves reports whether a twin gets the folder and the flags that the source has. The user's changes to
+// a copy that the journal lists are newer than the source, so they stay.
+func (s *twinSearch) moves(o *offer, l *mailmerge.Live) bool {
+	identical := int64(l.Attr.Size) == o.size && s.sums[l].exact == o.sums.exact
+	return s.delete && identical && !s.imported(o) && within(s.root, l.Path)
+}
+
 func hasNameOf(o *offer, l *mailmerge.Live) bool { return uniqueName(l.Path) == uniqueName(o.key) }
 
 // canStandFor reports whether a message with an offer's text may be its twin.
@@ -210,13 +211,13 @@ func (s *twinSearch) take(ctx context.Context, o *offer, likely func(*offer, *ma
 		if texts == nil {
 			continue
 		}
-		if o.file != "" && o.sum == (textSum{}) {
-			o.sum, _ = textSumOf(o.file) // the copy reports errors
+		if o.file != "" && o.sums == (fingerprint{}) {
+			o.sums, _ = fingerprintOfFile(o.file) // the copy reports errors
 		}
-		same := texts[o.sum]
+		same := texts[o.sums.text]
 		if i := slices.IndexFunc(same, func(l *mailmerge.Live) bool { return !s.taken[l] && likely(o, l) && s.canStandFor(o, l) }); i >= 0 {
 			s.found[o.key], s.taken[same[i]] = same[i], true
-			texts[o.sum] = slices.Delete(same, i, i+1)
+			texts[o.sums.text] = slices.Delete(same, i, i+1)
 			delete(s.missing, o.key)
 			break
 		}
@@ -228,14 +229,14 @@ func (s *twinSearch) read(ctx context.Context, c clue) (err error) {
 	for _, l := range s.unread[c] {
 		sum, known := s.sums[l]
 		if !known {
-			if sum, err = textSumOf(l.Path); err != nil || ctx.Err() != nil {
+			if sum, err = fingerprintOfFile(l.Path); err != nil || ctx.Err() != nil {
 				return errors.Join(err, context.Cause(ctx))
 			}
 		}
 		if s.sums[l] = sum; s.byText[c] == nil {
 			s.byText[c] = map[textSum][]*mailmerge.Live{}
 		}
-		s.byText[c][sum] = append(s.byText[c][sum], l)
+		s.byText[c][sum.text] = append(s.byText[c][sum.text], l)
 	}
 	delete(s.unread, c)
 	return nil

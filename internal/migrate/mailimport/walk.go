@@ -35,7 +35,7 @@ type entry struct {
 	first string // of a link: rel of the file's first name
 	st    unix.Stat_t
 
-	inMaildir            bool
+	inMaildir, inDbox    bool
 	isMaildir, besideCur bool     // it is a Maildir, or directly in one
 	isHome               bool     // see listing.isHome
 	private              bool     // in a home, and outside its mail directory
@@ -44,9 +44,9 @@ type entry struct {
 	folder               string   // of an mbox: its name in IMAP
 	subscriptions        []string // of inboxKind
 
-	key     string   // of an mbox: its name in the journal
-	takeout bool     // the labels of its messages choose among the folders below rel
-	emls    []string // the paths of the messages, if src is not an mbox
+	key     string      // of an mbox: its name in the journal
+	takeout *labelRules // if set, the labels of its messages choose among the folders below rel
+	emls    []string    // the paths of the messages, if src is not an mbox
 
 	givenBy *uint32 // the source's owner, if st has another; see owner.give
 }
@@ -88,8 +88,15 @@ type walker struct {
 	toMount  bool
 	narrowed func() // confine has changed a mode
 
-	converted map[string]bool // source paths that an mbox conversion has covered
-	takeouts  map[string]bool // the paths of the mbox files from Google Takeout
+	converted map[string]bool     // source paths that an mbox conversion has covered
+	takeouts  map[string]bool     // the paths of the mbox files from Google Takeout
+	languages map[string]language // see run.languages
+
+	intoMailbox  bool           // the destination is the top of one user's mail
+	special      specialFolders // of that user
+	mailOnly     bool           // all of the source is that user's; see isNotMail
+	scans        bool           // the walk collects notices
+	skippedFiles bool           // leaveOut has named something
 }
 
 func (r *run) newWalker(ctx context.Context, fail func(error), visit func(*entry) error) *walker {
@@ -98,7 +105,8 @@ func (r *run) newWalker(ctx context.Context, fail func(error), visit func(*entry
 		return visit(e)
 	}
 	return &walker{ctx: ctx, opt: &r.opt, only: r.only, names: map[inode]string{}, converted: map[string]bool{}, takeouts: map[string]bool{}, visit: asOwner, fail: fail, note: func(Notice) {},
-		lost: r.lost, toMount: r.isMount, narrowed: r.noteNarrowed}
+		lost: r.lost, toMount: r.isMount, narrowed: r.noteNarrowed,
+		languages: r.languages, intoMailbox: r.box.top == r.opt.Dst, special: r.box.special}
 }
 
 // walk goes through the source, and notes the paths that it has.
@@ -128,7 +136,8 @@ func (w *walker) run() error {
 		if e.kind, e.folder, e.key = mboxKind, "INBOX", e.rel; c.eml {
 			e.emls = []string{e.src}
 		} else {
-			e.takeout = c.takeout
+			w.takeouts[e.src] = c.takeout
+			e.takeout = w.labelRulesFor(folder{src: e.src})
 		}
 		return w.visit(e)
 	}
@@ -146,6 +155,7 @@ func (w *walker) dir(e *entry, inMaildir bool) error {
 		w.fail(fmt.Errorf("read a directory: %w", err))
 	}
 	e.isMaildir = isMaildir(e.src, list)
+	e.inDbox = e.inDbox || w.intoMailbox && isDbox(e.src)
 	if err := w.visit(e); err != nil {
 		return err
 	}
@@ -182,7 +192,13 @@ func (w *walker) child(parent *entry, name string, inMaildir bool) error {
 		w.fail(fmt.Errorf("lstat %s: %w", e.src, err))
 		return nil
 	}
-	e.enclosed = parent.enclosed
+	e.enclosed, e.inDbox = parent.enclosed, parent.inDbox
+	box := filepath.Base(parent.src)
+	isLock := e.st.Mode&unix.S_IFMT != unix.S_IFDIR && strings.HasSuffix(name, maildir.LockSuffix) && w.isLock(e, box)
+	if !isLock && w.isNotMail(e) {
+		w.leaveOut(e)
+		return nil
+	}
 	switch w.confine(e); e.st.Mode & unix.S_IFMT {
 	case unix.S_IFDIR:
 		return w.dir(e, inMaildir)
@@ -194,14 +210,13 @@ func (w *walker) child(parent *entry, name string, inMaildir bool) error {
 		e.kind = specialKind
 		return w.visit(e)
 	}
-	box := filepath.Base(parent.src)
 	if inMaildir && !w.opt.NoConvert && maildir.IsMessagePart(box) {
 		// Both spellings may exist, and then both are copied.
 		if fixed := maildirName(name); fixed != name && unix.Access(filepath.Join(parent.src, fixed), unix.F_OK) != nil {
 			e.rel = filepath.Join(parent.rel, fixed)
 		}
 	}
-	if strings.HasSuffix(name, maildir.LockSuffix) && w.isLock(e, box) {
+	if isLock {
 		e.kind = lockKind
 		return w.visit(e)
 	}
