@@ -171,7 +171,7 @@ func (h *Host) severalMailHosts(ctx context.Context, m *mount) (bool, error) {
 		}
 		clients, err := monapi.ClientList.Call(ctx, s.Command, monapi.None{})
 		for _, c := range clients {
-			if !c.Revoked && (c.Kind == monapi.MountClient || c.Kind == monapi.UnknownClient) {
+			if !c.Revoked && c.Kind == monapi.MountClient {
 				hosts[c.Host] = true
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 
+	"pillarbox/internal/core/decompress"
 	"pillarbox/objstore"
 )
 
@@ -18,7 +19,7 @@ const maxText = 1 << 30
 
 // Digest describes the contents of a file.
 type Digest struct {
-	Sum      [sha256.Size]byte // of its text, after Decompress
+	Sum      [sha256.Size]byte // of its text, after decompression
 	wrapping string
 	Err      error // why the file cannot be read
 }
@@ -30,8 +31,8 @@ func (f File) Digest(ctx context.Context) (d Digest) {
 	buffered := bufio.NewReader(io.TeeReader(in, raw))
 	start, _ := buffered.Peek(maxMagic)
 	d.wrapping = Wrapping(string(start))
-	text, err := Decompress(buffered)
-	if _, uncompressed := text.(*bufio.Reader); err == nil && !uncompressed {
+	text, format, err := decompress.Reader(buffered, decompress.SmallWindow)
+	if err == nil && format != decompress.None {
 		if _, err := io.CopyN(plain, text, maxText); errors.Is(err, io.EOF) && in.err == nil {
 			d.Sum = [sha256.Size]byte(plain.Sum(nil))
 			return d

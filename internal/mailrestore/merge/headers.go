@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/text/encoding/htmlindex"
 
+	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/mailrestore/mailmerge"
 )
 
@@ -57,7 +58,7 @@ func headerOf(start []byte) (mail.Header, error) {
 	if wrapping := mailmerge.Wrapping(string(start)); wrapping != "" {
 		return nil, errors.New("the mail server has " + wrapping)
 	}
-	text, err := mailmerge.Decompress(bytes.NewReader(start))
+	text, _, err := decompress.Reader(bytes.NewReader(start), decompress.SmallWindow)
 	if err != nil {
 		return nil, errNoHeader
 	}

@@ -2,7 +2,6 @@ package merge
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,8 +9,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
@@ -24,17 +21,12 @@ func (m *Mount) OwnerOf(ctx context.Context, path string, top objstore.Ino) (mai
 	inode, err := m.Source.Stat(ctx, top)
 	if err != nil {
 		return mailmerge.Owner{}, fmt.Errorf("identify the account %q: %w", path, err)
-	} else if inode.Owner != nil {
-		inode.Owner.Path = path
-		return *inode.Owner, nil
 	}
-	former, n := make([]byte, 4096), 0
-	if live, _ := InodeOf(path); live == top { // through the kernel, only a live account shows the attribute
-		if n, err = unix.Lgetxattr(path, mailmerge.FormerAttr, former); errors.Is(err, unix.ENODATA) {
-			err = nil
-		}
+	if inode.Owner == nil { // a directory within an account, as at the top of a bind mount
+		return mailmerge.OwnerOf(path, inode.Attr, nil), nil
 	}
-	return mailmerge.OwnerOf(path, inode.Attr, former[:max(n, 0)]), os.NewSyscallError("identify the account "+path, err)
+	inode.Owner.Path = path
+	return *inode.Owner, nil
 }
 
 // LiveOwner returns nil if no account has the path.

@@ -48,7 +48,7 @@ type Inode struct {
 	Held    bool   // a hold covers this account, or this directory above accounts
 	HeldAll bool   `json:",omitempty"` // that hold is not only on something below it
 
-	// Owner describes the top of an account, without its path. A mount of release 0.6 leaves it out.
+	// Owner describes the top of an account, without its path.
 	Owner *mailmerge.Owner `json:",omitempty"`
 }
 

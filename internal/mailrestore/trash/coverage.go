@@ -1,7 +1,6 @@
 package trash
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
@@ -135,11 +135,10 @@ func (g *Gaps) markUnopened(path string, _ error) error {
 
 // readHead returns the start of a file's text.
 func readHead(f *os.File) (head string, compressed bool, _ error) {
-	text, err := mailmerge.Decompress(f)
+	text, format, err := decompress.Reader(f, decompress.SmallWindow)
 	if err != nil {
 		return "", true, err
 	}
-	_, plain := text.(*bufio.Reader)
 	start, err := io.ReadAll(io.LimitReader(text, 4096))
-	return string(start), !plain, err
+	return string(start), format != decompress.None, err
 }

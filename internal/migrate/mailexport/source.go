@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/migrate/mailimport"
@@ -240,7 +241,7 @@ func (s *source) readFile(f *folder, path string) (*message, error) {
 		return nil, errors.New("only Dovecot can read it; " + convertAdvice)
 	}
 	m := &message{arrival: info.ModTime()}
-	if m.text, err = mailimport.Decompress(text); err != nil {
+	if m.text, err = decompress.Message(text); err != nil {
 		return nil, fmt.Errorf("decompress it: %w", err)
 	}
 	for _, flag := range mailmerge.ParseName(filepath.Base(path)).Flags {

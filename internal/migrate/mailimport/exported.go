@@ -2,7 +2,6 @@ package mailimport
 
 import (
 	"bytes"
-	"io"
 	"slices"
 	"strings"
 )
@@ -35,17 +34,4 @@ func (s *mboxScanner) exported(seg *segment, head *header, separator string) err
 	s.quoted = true
 	defer func() { s.quoted = false }()
 	return s.byLines(seg)
-}
-
-// Decompress returns the contents of a message that a mail server may have compressed.
-func Decompress(file []byte) ([]byte, error) {
-	i := slices.IndexFunc(layers, func(l layer) bool { return l.matches(file) })
-	if i < 0 {
-		return file, nil
-	}
-	r, err := layers[i].open(bytes.NewReader(file))
-	if err != nil {
-		return nil, err
-	}
-	return io.ReadAll(r)
 }

@@ -3,23 +3,19 @@ package mailimport
 import (
 	"bufio"
 	"bytes"
-	"compress/bzip2"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
-	"github.com/klauspost/compress/zstd"
-	"github.com/ulikunitz/xz"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/core/scratch"
 )
 
@@ -28,13 +24,6 @@ const (
 	maxLayers  = 4 // of compression
 	utf16Layer = "UTF-16"
 )
-
-// layer is a compression that may hide an mbox.
-type layer struct {
-	name    string
-	matches func(head []byte) bool
-	open    func(io.Reader) (io.Reader, error)
-}
 
 func magic(prefixes ...string) func([]byte) bool {
 	return func(head []byte) bool {
@@ -45,14 +34,6 @@ func magic(prefixes ...string) func([]byte) bool {
 		}
 		return false
 	}
-}
-
-var layers = []layer{
-	{"gzip", magic("\x1f\x8b"), func(r io.Reader) (io.Reader, error) { return gzip.NewReader(r) }},
-	{"bzip2", magic("BZh"), func(r io.Reader) (io.Reader, error) { return bzip2.NewReader(r), nil }},
-	{"xz", magic("\xfd7zXZ\x00"), func(r io.Reader) (io.Reader, error) { return xz.NewReader(r) }},
-	// Without concurrency the decoder starts no goroutine and needs no Close.
-	{"zstd", magic("\x28\xb5\x2f\xfd"), func(r io.Reader) (io.Reader, error) { return zstd.NewReader(r, zstd.WithDecoderConcurrency(1)) }},
 }
 
 // decoded is a file's contents without its layers.
@@ -74,12 +55,13 @@ func (d *decoded) push(r io.Reader) (err error) {
 
 func decode(r io.Reader) (d decoded, err error) {
 	for err = d.push(r); err == nil && len(d.layers) < maxLayers; err = d.push(r) {
-		i := slices.IndexFunc(layers, func(l layer) bool { return l.matches(d.head) })
-		if i < 0 {
+		var format decompress.Format
+		r, format, err = decompress.Reader(d.Reader, decompress.LargeWindow)
+		if format == decompress.None {
 			break
 		}
-		d.layers = append(d.layers, layers[i].name)
-		if r, err = layers[i].open(d.Reader); err != nil {
+		d.layers = append(d.layers, string(format))
+		if err != nil {
 			return d, fmt.Errorf("read %s: %w", d.format("the file"), err)
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/decompress"
 )
 
 // textSum identifies a message in any export of its mailbox. It ignores carriage returns, a missing
@@ -217,7 +219,7 @@ func fingerprintOfFile(path string) (fingerprint, error) {
 	if err != nil {
 		return fingerprint{}, err
 	}
-	if plain, err := Decompress(text); err == nil { // otherwise no export has it
+	if plain, err := decompress.Message(text); err == nil { // otherwise no export has it
 		text = plain
 	}
 	return fingerprintOf(text), nil
