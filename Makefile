@@ -73,7 +73,7 @@ SHELL = /bin/bash
 .SHELLFLAGS = -eu -o pipefail -c
 .DEFAULT_GOAL = build
 
-.PHONY: boot build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs vet unit fuzz posix crash cluster s3 image outside soak e2e bench bench-beside bench-mail bench-s3 bench-s3-list bench-scale bench-space space test-ceph lint crush-compare proto clean
+.PHONY: boot build install-deps test-deps test-full-deps run runner test test-full test-upgrade docs unit fuzz posix crash cluster s3 image outside soak e2e bench bench-beside bench-mail bench-s3 bench-s3-list bench-scale bench-space space test-ceph lint crush-compare proto clean
 
 build:
 	go build -buildvcs=auto -ldflags=-w $(if $(TAGS),-tags $(TAGS)) -o bin/pillarbox ./cmd/pillarbox
@@ -103,7 +103,7 @@ test-full-deps: $(RELEASED) $(NFPM) $(IMAGE_PACKAGES)
 	@test/install-s3.sh
 
 $(LINTER):
-	GOBIN=$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
+	GOGC=400 GOBIN=$(@D) go install -ldflags=-w github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 
 $(APIDIFF):
 	GOBIN=$(@D) go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
@@ -173,22 +173,23 @@ BUBBLES = ./objstore/client ./objstore/client/internal/chunkio ./objstore/pool/l
 # Packages that start no goroutine, so the race detector can find nothing.
 SEQUENTIAL = ./mon/balance ./objstore/crush ./objstore/volume
 
-# Packages whose tests use the race detector: in CI, and at full size.
-RACE_SHORT = /(fusefs|conn|inotify|kernelcache|fence|diskcache|chunkstore|seal|guard)$$
+# Packages whose tests use the race detector. It needs a second build of most dependencies.
 RACE = $$(go list ./... | grep -v -e /test/ $(patsubst .%,-e '%$$',$(BUBBLES) $(SEQUENTIAL)) | sed 's/$$/$$/' | paste -sd '|')
 
-# The race detector needs a second build of most dependencies, so only CI sets WITH_RACE.
 # Unit tests are brief, and would leave the CPUs half idle at the default pace.
 test: runner
-	@$(RUNNER) -short -pace 100ms $(if $(WITH_RACE),-race '$(RACE_SHORT)') -only '$(QUICK)|^($(subst $() ,|,$(QUICK_PACKAGES))) ' \
+	@$(RUNNER) -short -pace 100ms -only '$(QUICK)|^($(subst $() ,|,$(QUICK_PACKAGES))) ' \
 		-except ' $(SLOW)$$' ./test/e2e ./test/s3 $(QUICK_PACKAGES)
 
-.PHONY: test-suites test-ci
+# The POSIX and installation suites are quick, and run whole.
+.PHONY: test-features
+test-features: runner test-suites-deps
+	@$(RUNNER) -short -pace 200ms -from test/features.txt ./test/posix ./test/install $(TOOLS:%=./%/...)
+
+.PHONY: test-suites
 test-suites: runner test-suites-deps
 	$(RUNNER) -short -only '^pillarbox/($(subst $() ,|,$(SUITE_PACKAGES:./%=%))) |^pillarbox/($(subst $() ,|,$(TOOLS)))[ /]| $(SLOW)$$' \
 		-except '$(QUICK)' $(SUITE_PACKAGES) $(SLOW_PACKAGES) $(TOOLS:%=./%/...)
-
-test-ci: lint test-suites test-cost
 
 # The Debian releases whose kernels `make test-kernels` boots: Linux 6.1 and 5.10.
 KERNELS ?= bookworm bullseye
@@ -215,7 +216,7 @@ kernel-deps: modules
 .cache/kernel/%: | kernel-deps
 	test/kernels/fetch.sh $* $@
 
-test-full: runner lint apidiff kubernetes-deps
+test-full: runner lint apidiff test-cost kubernetes-deps
 	$(RUNNER) -resume -race "$(RACE)" -bulk '$(BULK)' $(PACKAGES)
 
 .PHONY: apidiff
@@ -239,11 +240,6 @@ kubernetes-deps: test-full-deps
 
 test-kubernetes: runner kubernetes-deps
 	$(RUNNER) ./test/kubernetes
-
-vet:
-	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \
-	if [ -n "$$unformatted" ]; then echo "not formatted with gofmt:" $$unformatted; exit 1; fi
-	go vet ./...
 
 unit: runner
 	$(RUNNER) -race "$(RACE)" -bulk '$(BULK)' $(UNIT_PACKAGES)
@@ -294,7 +290,7 @@ walkthroughs: runner test-full-deps
 bench: build
 	bin/pillarbox bench $(if $(VS),--vs $(VS)) $(DIR)
 
-lint: vet $(LINTER)
+lint: $(LINTER)
 	test/lint.sh $(LINTER) $(RELEASE)
 
 # Compares the S3 gateway with Ceph's, on one disk and in turns; docs/reference/performance.md has a

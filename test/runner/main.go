@@ -29,6 +29,7 @@ func main() {
 	flag.StringVar(&o.Run, "run", "", "run the tests that match this `regexp`, as in go test")
 	flag.StringVar(&o.Only, "only", "", "run the tests whose import path, a space and name match this `regexp`")
 	flag.StringVar(&o.Except, "except", "", "leave out the tests that -only would select with this `regexp`")
+	flag.StringVar(&o.From, "from", "", "run the tests that this `file` names, and no others of their packages")
 	flag.StringVar(&o.Race, "race", "", "use the race detector for import paths that match this `regexp`")
 	flag.StringVar(&o.Bulk, "bulk", "", "use the race detector only at the short size for tests that match this `regexp`")
 	flag.BoolVar(&o.Resume, "resume", false, "record the tests that pass, and leave them out when this commit is tested again")
@@ -46,6 +47,7 @@ func main() {
 
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
 	start, names := time.Now(), map[suite.Status][]string{}
+	o.Built = func() { fmt.Println("built the tests in", time.Since(start).Round(time.Second)) }
 	err := suite.Run(ctx, o, func(r suite.Result) {
 		names[r.Status] = append(names[r.Status], r.Name+r.Excerpt())
 		if *verbose || r.Status == suite.Failed {

@@ -34,7 +34,7 @@ var (
 	program   = flag.String("program", "", "a simulator that is already built")
 )
 
-// fixedSeeds run in 'make test-ci'.
+// fixedSeeds run in 'make test-features'.
 var fixedSeeds = []uint64{
 	1, 2, 3, 4, 5, 6,
 	11, 22, // two hosts on one UID list

@@ -24,10 +24,11 @@ type testPackage struct {
 
 // test is a top-level test, example or fuzz corpus.
 type test struct {
-	pkg   *testPackage
-	name  string
-	short bool
-	note  string // tells two runs of one test apart
+	pkg      *testPackage
+	name     string
+	short    bool
+	required bool   // a skip is a failure
+	note     string // tells two runs of one test apart
 }
 
 func (t test) String() string { return t.pkg.path + " " + t.name + t.note }
@@ -43,8 +44,16 @@ func build(ctx context.Context, o Options, binDir string) ([]test, error) {
 	if err != nil {
 		return nil, fmt.Errorf("-bulk: %w", err)
 	}
+	named, err := readNamed(o.From)
+	if err != nil {
+		return nil, err
+	}
+	patterns := slices.Clone(o.Packages)
+	for _, n := range named {
+		patterns = append(patterns, n.dir)
+	}
 	const format = "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Dir}}{{end}}"
-	out, err := output(ctx, "", "go", append([]string{"list", "-f", format}, o.Packages...)...)
+	out, err := output(ctx, "", "go", append([]string{"list", "-f", format}, patterns...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -57,6 +66,10 @@ func build(ctx context.Context, o Options, binDir string) ([]test, error) {
 		return nil, err
 	}
 	tests, err := list(ctx, o, packages)
+	if err != nil {
+		return nil, err
+	}
+	tests, err = keepNamed(tests, named)
 	if err != nil || o.Short {
 		return tests, err
 	}

@@ -21,6 +21,7 @@ import (
 type Options struct {
 	Packages     []string
 	Args         []string // for the test binaries
+	From         string   // a file that names tests
 	Run, Race    string
 	Only, Except string
 	Bulk         string
@@ -29,6 +30,7 @@ type Options struct {
 	Count, Jobs  int
 	Timeout      time.Duration
 	Pace         time.Duration
+	Built        func() // is called before the first test starts
 }
 
 // Status is the outcome of a test.
@@ -73,6 +75,7 @@ func Run(ctx context.Context, o Options, report func(Result)) (err error) {
 	if queue = slices.Repeat(queue, max(o.Count, 0)); len(queue) == 0 {
 		return errors.New("no test matches")
 	}
+	o.Built()
 	var passed *journal
 	if o.Resume {
 		if passed, err = resume(ctx, o, root); err != nil {
@@ -138,6 +141,8 @@ func (t test) run(ctx context.Context, o Options, program string) Result {
 	switch {
 	case err != nil:
 		r.Note = ": " + err.Error()
+	case skipped && t.required:
+		r.Note = ": the test was skipped, although -from names it"
 	case skipped:
 		r.Status, r.Note = Skipped, ": "+strings.TrimSpace(log[strings.LastIndex(log, "\n")+1:])
 	case strings.Contains(r.Output, "--- PASS: "+t.name+" "):
