@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"compress/bzip2"
 	"compress/gzip"
+	"fmt"
 	"io"
 
 	"github.com/klauspost/compress/zstd"
@@ -31,25 +32,28 @@ const None Format = ""
 const maxMagic = 6
 
 // Reader undoes one layer of compression, which it recognizes by the first bytes of the file.
-// For None, text has the file's own bytes.
-func Reader(file io.Reader, window Window) (text io.Reader, _ Format, err error) {
+// For None, text has the file's own bytes. Otherwise it may fail with ErrTooLarge.
+func Reader(file io.Reader, window Window) (text io.Reader, format Format, err error) {
 	buffered := bufio.NewReader(file)
 	start, _ := buffered.Peek(maxMagic) // the caller's read repeats an error
 	begins := func(magic string) bool { return bytes.HasPrefix(start, []byte(magic)) }
+	packed := &Meter{File: buffered}
 	switch {
 	case begins("\x1f\x8b"):
-		text, err = gzip.NewReader(buffered)
-		return text, "gzip", err
+		format = "gzip"
+		text, err = gzip.NewReader(packed)
 	case begins("BZh"):
-		return bzip2.NewReader(buffered), "bzip2", nil
+		format, text = "bzip2", bzip2.NewReader(packed)
 	case begins("\xfd7zXZ\x00"):
-		text, err = xz.ReaderConfig{DictCap: int(window)}.NewReader(buffered)
-		return text, "xz", err
+		format = "xz"
+		text, err = xz.ReaderConfig{DictCap: int(window)}.NewReader(packed)
 	case begins("\x28\xb5\x2f\xfd"): // without concurrency, the decoder needs no Close
-		text, err = zstd.NewReader(buffered, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(uint64(window)))
-		return text, "zstd", err
+		format = "zstd"
+		text, err = zstd.NewReader(packed, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(uint64(window)))
+	default:
+		return buffered, None, nil
 	}
-	return buffered, None, nil
+	return packed.Limit(text), format, err
 }
 
 // Message returns the text of a message that a mail server may have compressed.
@@ -61,5 +65,9 @@ func Message(file []byte) ([]byte, error) {
 	if format == None {
 		return file, nil
 	}
-	return io.ReadAll(text)
+	plain, err := io.ReadAll(io.LimitReader(text, MaxMessage+1))
+	if len(plain) > MaxMessage {
+		return nil, fmt.Errorf("%w of %d GiB for a message", ErrTooLarge, MaxMessage>>30)
+	}
+	return plain, err
 }

@@ -14,9 +14,6 @@ import (
 	"pillarbox/objstore"
 )
 
-// maxText ends the decompression of a file that a user has built to be endless.
-const maxText = 1 << 30
-
 // Digest describes the contents of a file.
 type Digest struct {
 	Sum      [sha256.Size]byte // of its text, after decompression
@@ -33,7 +30,7 @@ func (f File) Digest(ctx context.Context) (d Digest) {
 	d.wrapping = Wrapping(string(start))
 	text, format, err := decompress.Reader(buffered, decompress.SmallWindow)
 	if err == nil && format != decompress.None {
-		if _, err := io.CopyN(plain, text, maxText); errors.Is(err, io.EOF) && in.err == nil {
+		if _, err := io.CopyN(plain, text, decompress.MaxMessage); errors.Is(err, io.EOF) && in.err == nil {
 			d.Sum = [sha256.Size]byte(plain.Sum(nil))
 			return d
 		}

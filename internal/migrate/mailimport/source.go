@@ -54,7 +54,8 @@ func (d *decoded) push(r io.Reader) (err error) {
 }
 
 func decode(r io.Reader) (d decoded, err error) {
-	for err = d.push(r); err == nil && len(d.layers) < maxLayers; err = d.push(r) {
+	file := &decompress.Meter{File: r}
+	for err = d.push(file); err == nil && len(d.layers) < maxLayers; err = d.push(file.Limit(r)) {
 		var format decompress.Format
 		r, format, err = decompress.Reader(d.Reader, decompress.LargeWindow)
 		if format == decompress.None {
