@@ -30,6 +30,7 @@ type Runner struct {
 	owner   *syscall.Credential // nil for the caller
 	env     []string            // nil for the caller's
 	inbox   string              // its directory, which may be missing
+	root    string              // see top; "" if it follows from the inbox
 }
 
 // Row has the fields of doveadm's output that are used.
@@ -46,6 +47,8 @@ type Row struct {
 	Subject    string      `json:"hdr.subject.utf8"`
 	File       string      `json:"storageid"` // in a Maildir, without flags
 	KeyID      string      `json:"pubid"`
+	Received   json.Number `json:"date.received.unixtime"`
+	Stored     json.Number `json:"size.physical"` // without compression and encryption
 
 	// A quota.
 	Root  string `json:"root"`
@@ -87,8 +90,23 @@ func (d Runner) Status(ctx context.Context, fields string, wanted func(name stri
 const timeToFinish = 3 * time.Second
 
 func (d Runner) run(ctx context.Context, out io.Writer, format, command string, args ...string) error {
+	return d.start(ctx, out, command, slices.Concat([]string{"-f", format}, strings.Fields(command), d.user, []string{"--"}, args))
+}
+
+// CommandVariable names the environment variable with the command that runs doveadm, as for a Dovecot in a container.
+const CommandVariable = "PILLARBOX_DOVEADM"
+
+// customCommand returns the words of CommandVariable.
+func customCommand() []string { return strings.Fields(os.Getenv(CommandVariable)) }
+
+// start runs doveadm with all its arguments. A copy is always read by this host's program.
+func (d Runner) start(ctx context.Context, out io.Writer, command string, args []string) error {
+	line := customCommand()
+	if len(line) == 0 || d.owner != nil {
+		line = []string{"doveadm"}
+	}
 	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, "doveadm", slices.Concat(d.options, []string{"-f", format}, strings.Fields(command), d.user, []string{"--"}, args)...)
+	cmd := exec.CommandContext(ctx, line[0], slices.Concat(line[1:], d.options, args)...)
 	cmd.Stderr, cmd.Env, cmd.SysProcAttr = &stderr, d.env, &syscall.SysProcAttr{Credential: d.owner, Setpgid: true}
 	cmd.Cancel, cmd.WaitDelay = func() error { return nil }, timeToFinish
 	cmd.Stdout, cmd.ExtraFiles = out, d.Locks
@@ -100,6 +118,13 @@ func (d Runner) run(ctx context.Context, out io.Writer, format, command string, 
 		return fmt.Errorf("doveadm %s: %w: %.500s", command, err, strings.Join(strings.Fields(strings.Join(lines, " ")), " "))
 	}
 	return nil
+}
+
+// output runs a command that takes no user.
+func (d Runner) output(ctx context.Context, args ...string) (string, error) {
+	var out strings.Builder
+	err := d.start(ctx, &out, args[0], args)
+	return out.String(), err
 }
 
 // path returns a folder's directory of the kind "mailbox" or "index", or "". The folder need not exist.
@@ -124,6 +149,7 @@ func firstServing(ctx context.Context, dir string, candidates []Runner) (Runner,
 	var first error
 	for _, d := range candidates {
 		var err error
+		d.root = ""
 		if d.inbox, err = d.path(ctx, "mailbox", "INBOX"); err == nil && mountpoint.Within(d.inbox, dir) {
 			return d, nil
 		}

@@ -41,8 +41,8 @@ func (d Runner) quotasWithoutMail(ctx context.Context) (_ Quotas, err error) {
 		return nil, err
 	}
 	d, err = firstServing(ctx, home, []Runner{
-		d.with("mail_home="+home, "mail_location=maildir:"+home+"/mail", "plugin/quota=count:User quota", "plugin/quota_vsizes=yes"), // Dovecot 2.3
-		d.with("mail_home="+home, "mail_driver=maildir", "mail_path="+home+"/mail", "mail_inbox_path=", "mail_index_path="),          // 2.4
+		d.with("mail_home="+home, "mail_location=maildir:"+home+"/mail", "plugin/quota=count:User quota", "plugin/quota_vsizes=yes"),                                               // Dovecot 2.3
+		d.with("mail_home="+home, "mail_driver=maildir", "mail_path="+home+"/mail", "mail_inbox_path=", "mail_index_path=", "mail_control_path=", "mailbox_list_layout=Maildir++"), // 2.4
 	})
 	if err != nil {
 		return nil, err

@@ -8,16 +8,21 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
+
+	"pillarbox/internal/host/mountpoint"
+	"pillarbox/internal/mailserver/dovecot"
 )
 
 // Exit codes of doveadm.
 const (
-	exitUsage  = 64
-	exitNoUser = 67
+	exitUsage    = 64
+	exitNoUser   = 67
+	exitNoFolder = 68
 )
 
 // absence says why this host has no Dovecot to ask about some mail.
@@ -28,6 +33,7 @@ func (a absence) Error() string { return string(a) }
 const (
 	errNotRunning absence = "Dovecot does not run on this host, or needs --dovecot-conf"
 	errNoUser     absence = "it is not the location of a Dovecot user's inbox"
+	errElsewhere  absence = "it is not the location of its Dovecot user's inbox"
 	errPattern    absence = "doveadm would take the account's name for a pattern"
 	errNotOwn     absence = "the folder is not among those of the account's Dovecot user"
 )
@@ -36,13 +42,15 @@ const (
 type Server struct {
 	Conf string // "" for the default configuration
 
-	once       sync.Once
-	err        error
-	globalKeys bool // of mail_crypt
+	once     sync.Once
+	err      error
+	settings *dovecot.Settings // nil without Dovecot
+	baseDir  string
+	edited   string // see dovecot.Mailbox
 
 	mu          sync.Mutex
 	lastAccount string // a restore asks for its user several times, and each search takes processes
-	lastUser    Runner
+	lastUser    *User
 }
 
 // Runs reports whether Dovecot can be asked.
@@ -51,15 +59,55 @@ func (s *Server) Runs(ctx context.Context) bool {
 	return s.err == nil
 }
 
-// CheckConf fails if Conf is set and unusable.
+// isNamed reports whether the admin has said which Dovecot serves the store.
+func (s *Server) isNamed() bool { return s.Conf != "" || len(customCommand()) > 0 }
+
+// CheckConf fails if Conf or CommandVariable is set and unusable.
 func (s *Server) CheckConf(ctx context.Context) error {
-	if s.Conf == "" || s.Runs(ctx) || errors.Is(s.err, errNotRunning) {
+	if !s.isNamed() || s.Runs(ctx) || errors.Is(s.err, errNotRunning) {
 		return nil
 	}
 	return s.err
 }
 
-// User finds the user whose inbox is in an account. It creates nothing.
+// Open finds the user of an account, and chooses the way for a task. It creates nothing, and the account need not exist.
+// If no running Dovecot serves the account, the user is nil, and the settings alone decide between Files and a refusal.
+func (s *Server) Open(ctx context.Context, account string, task dovecot.Task) (*User, dovecot.Way, error) {
+	u, err := s.User(ctx, account)
+	if err == nil {
+		way, err := u.Way(task)
+		return u, way, err
+	}
+	if _, absent := errors.AsType[absence](err); !absent {
+		return nil, dovecot.Files, err
+	}
+	m := s.describeAbsent(account)
+	if m == nil || errors.Is(err, errElsewhere) {
+		return nil, dovecot.Files, nil
+	}
+	way, err := m.Way(task)
+	return nil, way, err
+}
+
+// describeAbsent returns nil unless the settings may apply to an account.
+func (s *Server) describeAbsent(account string) *dovecot.Mailbox {
+	if s.settings == nil {
+		return nil
+	}
+	names := dovecot.UserNames(account)
+	for _, name := range names {
+		m := s.settings.DescribeStopped(name)
+		if err := mountpoint.ResolveIfSet(&m.Root); err == nil && mountpoint.Within(m.Root, account) {
+			return m
+		}
+	}
+	if s.isNamed() || len(s.settings.Lookups()) > 0 {
+		return s.settings.DescribeStopped(names[0])
+	}
+	return nil
+}
+
+// User finds the user whose mail is in an account. It creates nothing.
 func (s *Server) User(ctx context.Context, account string) (*User, error) {
 	if !s.Runs(ctx) {
 		return nil, s.err
@@ -67,30 +115,38 @@ func (s *Server) User(ctx context.Context, account string) (*User, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lastAccount != account {
-		d, err := Live(ctx, s.Conf, account, account)
-		if exitCode(err) == exitNoUser {
-			err = errNoUser
-		}
+		u, err := s.findUser(ctx, account)
 		if err != nil {
 			return nil, err
 		}
-		s.lastAccount, s.lastUser = account, d
+		s.lastAccount, s.lastUser = account, u
 	}
-	return &User{Runner: s.lastUser, globalKeys: s.globalKeys, dirs: map[string]string{"INBOX": s.lastUser.inbox}}, nil
+	return &User{Runner: s.lastUser.Runner, Mailbox: s.lastUser.Mailbox, dirs: map[string]string{}}, nil
 }
 
-// doveconf returns the output of that program.
+func (s *Server) runner() Runner {
+	if s.Conf == "" {
+		return Runner{}
+	}
+	return Runner{options: []string{"-c", s.Conf}}
+}
+
+// doveconf returns the output of that program. Its messages may quote a password.
 func (s *Server) doveconf(ctx context.Context, args ...string) (string, error) {
-	if s.Conf != "" {
-		args = append([]string{"-c", s.Conf}, args...)
+	line := []string{"doveconf"}
+	if custom := customCommand(); len(custom) > 0 {
+		line = slices.Concat(custom, s.runner().options, []string{"config"})
 	}
-	out, err := exec.CommandContext(ctx, "doveconf", args...).Output()
-	if err != nil && s.Conf == "" {
+	out, err := exec.CommandContext(ctx, line[0], slices.Concat(line[1:], s.runner().options, args)...).Output()
+	switch {
+	case err == nil:
+		return string(out), nil
+	case len(customCommand()) > 0:
+		return "", fmt.Errorf("the command in %s cannot read Dovecot's settings (%w); run '%s' to see why", CommandVariable, err, strings.Join(line, " "))
+	case s.Conf == "":
 		return "", errNotRunning
-	} else if err != nil {
-		return "", fmt.Errorf("doveconf cannot read %q: %w", s.Conf, err)
 	}
-	return string(out), nil
+	return "", fmt.Errorf("doveconf cannot read %q: %w", s.Conf, err)
 }
 
 func (s *Server) find(ctx context.Context) error {
@@ -98,26 +154,30 @@ func (s *Server) find(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	text, err := os.ReadFile(filepath.Join(strings.TrimSuffix(base, "\n"), "master.pid"))
+	s.baseDir = strings.TrimSuffix(base, "\n")
+	settings, err := s.doveconf(ctx, "-n")
+	if err != nil {
+		return err
+	}
+	if s.settings, err = dovecot.Parse(settings); err != nil {
+		return err
+	}
+	if len(customCommand()) > 0 { // its processes and files are out of sight
+		if _, err := s.runner().output(ctx, "service", "status", "config"); err != nil {
+			return errNotRunning
+		}
+		return nil
+	}
+	text, err := os.ReadFile(filepath.Join(s.baseDir, "master.pid"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if pid, err := strconv.Atoi(strings.TrimSpace(string(text))); err != nil || errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
+	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil || errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
 		return errNotRunning
 	}
-	settings, err := s.doveconf(ctx, "-a")
-	s.globalKeys = hasGlobalKeys(settings)
+	s.edited, err = (&dovecot.Server{PID: pid, Settings: s.settings}).EditedFile()
 	return err
-}
-
-// hasGlobalKeys reads the output of doveconf.
-func hasGlobalKeys(settings string) bool {
-	for line := range strings.SplitSeq(settings, "\n") {
-		if words := strings.Fields(line); len(words) > 2 && strings.Contains(words[0], "crypt_global_private_key") {
-			return true
-		}
-	}
-	return false
 }
 
 func exitCode(err error) int {

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"slices"
@@ -14,14 +13,16 @@ import (
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
+	"pillarbox/internal/mailserver/dovecot"
 )
 
 // User relates the directories of an account to the folders that Dovecot shows.
 type User struct {
 	Runner
-	globalKeys bool
-	names      []string          // nil until they are listed
-	dirs       map[string]string // by name
+	*dovecot.Mailbox
+	names []string          // nil until they are listed
+	dirs  map[string]string // by name
+	stage string            // see Stage
 }
 
 func exists(path string) bool {
@@ -33,11 +34,14 @@ func isDbox(dir string) bool { return filepath.Base(dir) == maildir.DboxMails }
 
 // top returns the directory that has the user's own folders.
 func (d Runner) top() string {
+	if d.root != "" {
+		return d.root
+	}
 	return strings.TrimSuffix(d.inbox, "/"+maildir.DboxInbox)
 }
 
 // HasMail reports whether the mail location exists. Most commands would create it.
-func (d Runner) HasMail() bool { return exists(d.top()) }
+func (d Runner) HasMail() bool { return exists(d.top()) || exists(d.inbox) }
 
 // folders returns the names that the user can list.
 func (u *User) folders(ctx context.Context) ([]string, error) {
@@ -84,11 +88,11 @@ func (u *User) nameOf(ctx context.Context, dir string) (string, error) {
 
 // SystemUser returns the user ID with which Dovecot reads the mail.
 func (d Runner) SystemUser(ctx context.Context) (uint32, error) {
-	out, err := exec.CommandContext(ctx, "doveadm", slices.Concat(d.options, []string{"user", "-f", "uid", "--"}, d.user[1:])...).Output()
+	out, err := d.output(ctx, "user", "-f", "uid", "--", d.user[1])
 	if err != nil {
-		return 0, fmt.Errorf("doveadm user: %w", err)
+		return 0, err
 	}
-	text := strings.TrimSpace(string(out))
+	text := strings.TrimSpace(out)
 	if named, err := user.Lookup(text); err == nil {
 		text = named.Uid
 	}
@@ -151,7 +155,7 @@ func (u *User) CheckLayout(ctx context.Context, locations []Location) error {
 
 // UsesFolderKeys reports whether mail_crypt can decrypt a message only with a key of its folder.
 func (u *User) UsesFolderKeys(ctx context.Context) (bool, error) {
-	if u.globalKeys || !u.HasMail() {
+	if u.GlobalKeys || !u.HasMail() {
 		return false, nil
 	}
 	keys, err := u.Run(ctx, "mailbox cryptokey list -U")

@@ -12,17 +12,21 @@ var (
 	anyVariable = regexp.MustCompile(`%[^/]*`)
 )
 
-// Files returns the configuration file, the files that it includes, and those of the userdbs.
-func (d *Settings) Files() []string {
-	files := []string{d.File}
-	add := func(pattern string) {
-		matches, _ := filepath.Glob(pattern) // a malformed pattern matches nothing
-		for _, file := range matches {
-			if !slices.Contains(files, file) {
-				files = append(files, file)
-			}
+// withMatches adds the files that match a pattern, unless they are in the list.
+func withMatches(files []string, pattern string) []string {
+	matches, _ := filepath.Glob(pattern) // a malformed pattern matches nothing
+	for _, file := range matches {
+		if !slices.Contains(files, file) {
+			files = append(files, file)
 		}
 	}
+	return files
+}
+
+// settingsFiles returns the configuration file, and the files that it includes.
+func (d *Settings) settingsFiles() []string {
+	files := []string{d.File}
+	add := func(pattern string) { files = withMatches(files, pattern) }
 	for i := 0; i < len(files); i++ {
 		text, _ := os.ReadFile(files[i]) // doveconf has reported any file that it needs and cannot read
 		for _, include := range includeLine.FindAllStringSubmatch(string(text), -1) {
@@ -33,6 +37,13 @@ func (d *Settings) Files() []string {
 			}
 		}
 	}
+	return files
+}
+
+// Files returns the configuration file, the files that it includes, and those of the userdbs.
+func (d *Settings) Files() []string {
+	files := d.settingsFiles()
+	add := func(pattern string) { files = withMatches(files, pattern) }
 	for _, s := range d.List {
 		if s.Name == "passwd_file_path" {
 			add(anyVariable.ReplaceAllString(s.Value, "*"))

@@ -92,7 +92,7 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 			return d.byHand(err)
 		}
 	}
-	return withTempDir(d.r.opt.Log, func(temp string, lock *os.File) error {
+	return doveadm.WithTempDir(d.r.opt.Log, func(temp string, lock *os.File) error {
 		d.live.Locks = append(d.locks, lock)
 		old, err := d.stageAndList(ctx, rd, temp)
 		if err != nil {

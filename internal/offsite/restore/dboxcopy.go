@@ -154,7 +154,7 @@ func (d *dboxMerge) stageMail(ctx context.Context, byFolder map[string][]doveadm
 		return err
 	}
 	for _, messages := range byFolder {
-		for batch := range slices.Chunk(messages, messagesPerImport) {
+		for batch := range slices.Chunk(messages, doveadm.MessagesPerImport) {
 			if err := d.completeRows(ctx, batch); err != nil {
 				return d.byHand(err)
 			}

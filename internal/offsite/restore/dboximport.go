@@ -26,7 +26,7 @@ func (p *dboxPlan) apply(ctx context.Context) error {
 
 // describe reports a folder's messages with their headers.
 func (p *dboxPlan) describe(ctx context.Context, f *dboxFolder) {
-	for batch := range slices.Chunk(f.messages, messagesPerImport) {
+	for batch := range slices.Chunk(f.messages, doveadm.MessagesPerImport) {
 		file := File{Folder: p.pathOf(f.target)}
 		if described, err := p.source.Run(ctx, "fetch", append([]string{"size.virtual hdr.from.utf8 hdr.subject.utf8"}, doveadm.Query(batch)...)...); err != nil {
 			file.Error = "the message has no readable header"
@@ -67,7 +67,7 @@ func (p *dboxPlan) importFolder(ctx context.Context, f *dboxFolder) error {
 	} else if f.target == "INBOX" {
 		parent = ""
 	}
-	for batch := range slices.Chunk(f.messages, messagesPerImport) {
+	for batch := range slices.Chunk(f.messages, doveadm.MessagesPerImport) {
 		if err := p.source.Read(ctx, batch); err != nil { // a purge may have removed an attachment since the check
 			return err
 		}

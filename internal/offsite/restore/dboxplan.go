@@ -18,8 +18,6 @@ import (
 )
 
 const (
-	// messagesPerImport limits how long Dovecot holds the locks that deliveries need.
-	messagesPerImport = 200
 	// maxUnreadable ends the search for unreadable messages, each of which costs several processes.
 	maxUnreadable = 20
 

@@ -111,7 +111,7 @@ func (d *dboxMerge) runSteps(ctx context.Context, steps map[dboxStep][]doveadm.R
 		return nil
 	}
 	for step, messages := range steps {
-		for batch := range slices.Chunk(messages, messagesPerImport) {
+		for batch := range slices.Chunk(messages, doveadm.MessagesPerImport) {
 			args := doveadm.Query(batch)
 			if step.argument != "" {
 				args = slices.Insert(args, 0, step.argument)

@@ -43,7 +43,7 @@ func (d *dboxMerge) withOtherSizes(ctx context.Context, live []doveadm.Row, size
 		}
 	}
 	for _, messages := range byFolder {
-		for batch := range slices.Chunk(messages, messagesPerImport) {
+		for batch := range slices.Chunk(messages, doveadm.MessagesPerImport) {
 			rows, err := d.live.Run(ctx, "fetch", append([]string{"mailbox-guid uid guid size.virtual"}, doveadm.Query(batch)...)...)
 			if err != nil {
 				return nil, err

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
@@ -38,7 +39,7 @@ type osdSink struct {
 // withTempSink calls fn with a sink that keeps the filtered writes until fn returns.
 func (r *driver) withTempSink(ctx context.Context, s *source, filter func(volume.Delta) volume.Delta, fn func(*osdSink) error) error {
 	dst := &osdSink{opt: osd.Options{Map: detachedMap(s.about.Map), Log: slog.New(slog.DiscardHandler)}, filter: filter, save: func(cursor) error { return nil }}
-	return withTempDir(r.opt.Log, func(dir string, _ *os.File) error {
+	return doveadm.WithTempDir(r.opt.Log, func(dir string, _ *os.File) error {
 		dst.opt.Dir = filepath.Join(dir, "osd")
 		if err := os.Mkdir(dst.opt.Dir, 0o700); err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
@@ -42,7 +43,7 @@ func (r *driver) inheritedPools(s *source) (poolconf.Files, error) {
 // inherit fences the old store, and fills the cluster with everything except the bodies in external pools.
 // It deletes nothing there. Until its last step, the pool's manifest still describes the old store.
 func (r *driver) inherit(ctx context.Context, c *clusterSink, claimed *source, pools locations) error {
-	return withTempDir(r.opt.Log, func(dir string, _ *os.File) error {
+	return doveadm.WithTempDir(r.opt.Log, func(dir string, _ *os.File) error {
 		r.step("fencing the old store")
 		state, err := claimed.found.ClaimForCluster(ctx, dir, claimed.about.Pool, c.Map().FSID)
 		if err == nil {

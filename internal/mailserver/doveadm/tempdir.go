@@ -1,4 +1,4 @@
-package restore
+package doveadm
 
 import (
 	"errors"
@@ -15,9 +15,9 @@ import (
 
 const tempPrefix = "pillarbox-restore-"
 
-// withTempDir calls fn with a new directory in scratch.Dir, and then removes it. If the process is
+// WithTempDir calls fn with a new directory in scratch.Dir, and then removes it. If the process is
 // killed, a later call removes the directory, once no process has the lock open.
-func withTempDir(log *slog.Logger, fn func(dir string, lock *os.File) error) error {
+func WithTempDir(log *slog.Logger, fn func(dir string, lock *os.File) error) error {
 	host, err := os.Hostname() // hosts may share $TMPDIR, but a directory's lock is local
 	if err != nil {
 		return err
