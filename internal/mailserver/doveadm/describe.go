@@ -14,10 +14,45 @@ import (
 	"pillarbox/internal/mailserver/dovecot"
 )
 
-// findUser tries the login names that an account's path suggests.
+// findUser tries the login names that an account's path suggests, and then the userdb's list.
 func (s *Server) findUser(ctx context.Context, account string) (*User, error) {
+	u, err := s.findAmong(ctx, account, dovecot.UserNames(account))
+	if err != errNoUser && err != errElsewhere {
+		return u, err
+	}
+	if s.listed == nil {
+		s.listed = s.listUsers(ctx)
+	}
+	var names []string
+	for _, listed := range s.listed {
+		if listed.Uses(account) {
+			names = append(names, listed.Name)
+		}
+	}
+	if len(names) != 1 { // of several users, none owns the account
+		return nil, err
+	}
+	return s.findAmong(ctx, account, names)
+}
+
+// listUsers returns the users that the userdb lists. Many cannot list any, so a failure only ends the list.
+func (s *Server) listUsers(ctx context.Context) []dovecot.User {
+	users := []dovecot.User{}
+	if !s.settings.ListsUsers() {
+		return users
+	}
+	all, _ := s.runner().output(ctx, "user", "*")
+	names := strings.FieldsFunc(all, func(r rune) bool { return r == '\n' })
+	for batch := range slices.Chunk(names, dovecot.BatchSize) {
+		out, _ := s.runner().output(ctx, append([]string{"user", "-u", "--"}, batch...)...)
+		users = append(users, s.settings.ParseUsers(out)...)
+	}
+	return users
+}
+
+func (s *Server) findAmong(ctx context.Context, account string, names []string) (*User, error) {
 	var failure error = errNoUser
-	for _, name := range dovecot.UserNames(account) {
+	for _, name := range names {
 		if strings.ContainsAny(name, "*?") {
 			return nil, errPattern
 		}

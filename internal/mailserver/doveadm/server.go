@@ -51,6 +51,7 @@ type Server struct {
 	mu          sync.Mutex
 	lastAccount string // a restore asks for its user several times, and each search takes processes
 	lastUser    *User
+	listed      []dovecot.User // nil until a search needs them
 }
 
 // Runs reports whether Dovecot can be asked.

@@ -28,7 +28,7 @@ func TestDirectoriesOfUsers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		users := d.parseUsers("userdb: al@x.org\n  uid : 5000\n  home      : /h/al/\n\nuserdb: bo\n  home : /h/bo\n")
+		users := d.ParseUsers("userdb: al@x.org\n  uid : 5000\n  home      : /h/al/\n\nuserdb: bo\n  home : /h/bo\n")
 		var got []string
 		for _, p := range users[0].Directories {
 			got = append(got, fmt.Sprint(p.Kind, ":", p.Path))
@@ -85,7 +85,7 @@ func FuzzSettings(f *testing.F) {
 				t.Errorf("the userdb does not override %+v", p)
 			}
 		}
-		for _, u := range d.parseUsers(text) {
+		for _, u := range d.ParseUsers(text) {
 			for _, p := range u.Directories {
 				if p.Fixed()[0] != '/' {
 					t.Errorf("%q is relative", p.Path)

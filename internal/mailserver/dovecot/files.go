@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 )
 
 var (
@@ -23,10 +24,15 @@ func withMatches(files []string, pattern string) []string {
 	return files
 }
 
-// settingsFiles returns the configuration file, and the files that it includes.
-func (d *Settings) settingsFiles() []string {
-	files := []string{d.File}
-	add := func(pattern string) { files = withMatches(files, pattern) }
+// settingsFiles returns the configuration file, the files that it includes, and the directories that it includes by a pattern.
+func (d *Settings) settingsFiles() (files, dirs []string) {
+	files = []string{d.File}
+	add := func(pattern string) {
+		files = withMatches(files, pattern)
+		if strings.ContainsAny(filepath.Base(pattern), "*?[") {
+			dirs = withMatches(dirs, filepath.Dir(pattern))
+		}
+	}
 	for i := 0; i < len(files); i++ {
 		text, _ := os.ReadFile(files[i]) // doveconf has reported any file that it needs and cannot read
 		for _, include := range includeLine.FindAllStringSubmatch(string(text), -1) {
@@ -37,12 +43,12 @@ func (d *Settings) settingsFiles() []string {
 			}
 		}
 	}
-	return files
+	return files, dirs
 }
 
 // Files returns the configuration file, the files that it includes, and those of the userdbs.
 func (d *Settings) Files() []string {
-	files := d.settingsFiles()
+	files, _ := d.settingsFiles()
 	add := func(pattern string) { files = withMatches(files, pattern) }
 	for _, s := range d.List {
 		if s.Name == "passwd_file_path" {

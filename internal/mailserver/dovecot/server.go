@@ -85,12 +85,17 @@ func (s *Server) Lookup(ctx context.Context, names ...string) ([]User, error) {
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == noSuchUser {
 		err = nil
 	}
-	return s.Settings.parseUsers(out), err
+	return s.Settings.ParseUsers(out), err
+}
+
+// ListsUsers reports whether a userdb may be able to list its users.
+func (d *Settings) ListsUsers() bool {
+	return slices.ContainsFunc(d.userdbs, func(driver string) bool { return driver != "static" })
 }
 
 // EachUser calls fn for all users that the userdbs can list. A static userdb lists none.
 func (s *Server) EachUser(ctx context.Context, fn func(User)) error {
-	if !slices.ContainsFunc(s.Settings.userdbs, func(driver string) bool { return driver != "static" }) {
+	if !s.Settings.ListsUsers() {
 		return nil
 	}
 	out, err := s.doveadm(ctx, "user", "*")

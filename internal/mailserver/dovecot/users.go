@@ -20,8 +20,8 @@ type User struct {
 // plainVariable matches a whole name, its local part or its domain, in the syntax of 2.3 or 2.4.
 var plainVariable = regexp.MustCompile(`%L?([und])|%\{(?:user *\| *)?(u)ser(name)?(?: *\| *lower)? *\}|%\{(?:user *\| *)?(d)omain(?: *\| *lower)? *\}`)
 
-// parseUsers parses the output of doveadm user -u for several users.
-func (d *Settings) parseUsers(text string) (users []User) {
+// ParseUsers parses the output of doveadm user -u for several users.
+func (d *Settings) ParseUsers(text string) (users []User) {
 	for _, entry := range strings.Split("\n"+text, "\nuserdb: ")[1:] {
 		name, fields, _ := strings.Cut(entry, "\n")
 		u := User{name, d.WithUser(fields).Directories()}
