@@ -42,6 +42,7 @@ type crashSession struct {
 	*crashAccount
 	host     *crashHost
 	client   *imapclient.Client // nil while it is disconnected
+	selected time.Time          // when it began to log in
 	validity uint32
 	letters  []listedLetter // of its last FETCH
 	failures int            // in a row
@@ -76,6 +77,7 @@ func (s *crashSession) connect() (err error) {
 	if s.client != nil {
 		return nil
 	}
+	s.selected = time.Now()
 	if s.client, err = s.host.dovecot.dial(s.user, nil); err != nil {
 		return err
 	}
@@ -152,15 +154,20 @@ func (r *crashRound) store(s *crashSession, random *rand.Rand) bool {
 func (r *crashRound) appendLetter(s *crashSession, random *rand.Rand) bool {
 	m := r.newLetter(random)
 	return r.submit(m, []string{s.user}, func(users []string) []string {
+		sent := false
 		took, succeeded := r.command(s, "APPEND", m, func() error {
+			sent = true
 			data, err := appendLetter(s.client, "INBOX", m)
 			if err == nil && data.UID != 0 {
 				r.ledger.observeUID(s.user, "INBOX", data.UIDValidity, m, data.UID)
 			}
 			return err
 		})
-		if r.allowRebuildCopies(s.host, m, users, took, !succeeded); succeeded {
+		if succeeded {
 			return nil
+		}
+		if sent {
+			r.excuseAppend(m, failedAppend{s.user, s.selected, took})
 		}
 		return users
 	})

@@ -179,40 +179,6 @@ func (r *crashRound) submit(m letter, recipients []string, offer func(recipients
 	})
 }
 
-// accountEvent is a line of Dovecot's log.
-type accountEvent struct {
-	user string
-	at   time.Time
-}
-
-// allowRebuildCopies allows a second copy where no mount can prevent it. A rebuild of an mdbox adds the message of a waiting
-// delivery, unless the delivery's mount knows of the crash. A session whose index was rebuilt ends between storing
-// an APPEND and acknowledging it.
-func (r *crashRound) allowRebuildCopies(h *crashHost, m letter, users []string, attempt period, failedAppend bool) {
-	r.judge(func() {
-		began, ended := loggedAt(r.t, attempt.began.Format(time.Stamp)), loggedAt(r.t, attempt.ended.Format(time.Stamp))
-		between := func(from, to time.Time) func(accountEvent) bool {
-			return func(e accountEvent) bool {
-				return slices.Contains(users, e.user) && !e.at.Before(from) && !e.at.After(to)
-			}
-		}
-		allow := func(user, excuse string) {
-			r.count(excuse, 1)
-			r.journal.Printf("%v for %s is among the %s", m, user, excuse)
-			r.ledger.with(user, func(a *ledgerAccount) { a.retries[m]++ })
-		}
-		if failedAppend && slices.ContainsFunc(r.resetSessions, between(began, ended.Add(time.Second))) { // Dovecot logs after it disconnects
-			allow(users[0], "appends ended by a rebuild")
-		}
-		overlaps := between(began.Add(-rebuildLasts), ended)
-		for _, rebuild := range r.rebuilds {
-			if (h != r.crashing || r.plan.supervisor) && overlaps(rebuild) {
-				allow(rebuild.user, "deliveries beside a rebuild")
-			}
-		}
-	})
-}
-
 func (r *crashRound) deliver(g *crashGroup, s *crashSender, random *rand.Rand) bool {
 	m, kind, port := r.newLetter(random), "LMTP", s.host.dovecot.lmtp
 	if s.fresh {
@@ -238,7 +204,7 @@ func (r *crashRound) deliver(g *crashGroup, s *crashSender, random *rand.Rand) b
 			}
 			return err
 		})
-		r.allowRebuildCopies(s.host, m, offered, took, false)
+		r.excuseDelivery(s.host, m, offered, took)
 		return left
 	})
 }

@@ -21,6 +21,7 @@ type crashCheck struct {
 	ledger  *siteLedger
 	writer  *caller
 	logRead logPositions
+	dboxLog dboxLog
 
 	busy, quiet *crashGroup       // nil until the next round creates them
 	written     map[string]string // how the files of callsUser must begin, by name
@@ -64,8 +65,7 @@ type crashRound struct {
 	crashed         period
 	oldProcesses    []int // of Dovecot, at the crash
 	serving, gaveUp atomic.Bool
-	rebuilds        []accountEvent // the starts of mdbox rebuilds
-	resetSessions   []accountEvent // the ends of sessions whose index was rebuilt
+	mdboxRebuilds   []accountEvent // their starts
 	broken          bool           // the round has found a violation
 }
 

@@ -142,10 +142,8 @@ func (r *crashRound) startReload(old int, done chan<- struct{}) (worker int) {
 }
 
 var (
-	signalLine       = regexp.MustCompile(`child (\d+) killed with signal (\d+)`)
-	mdboxRebuildLine = regexp.MustCompile(`\((\S+@mdbox\.test)\).*: rebuilding indexes$`)
-	resetSessionLine = regexp.MustCompile(`imap\((\S+@mdbox\.test)\).*Disconnected: IMAP session state is inconsistent`)
-	repairLine       = regexp.MustCompile(`(?i)corrupted|rebuilding index`)
+	signalLine = regexp.MustCompile(`child (\d+) killed with signal (\d+)`)
+	repairLine = regexp.MustCompile(`(?i)corrupted|rebuilding index`)
 )
 
 // checkLogs looks for bounces and crashed processes. Only the mount sends SIGKILL.
@@ -164,10 +162,9 @@ func (r *crashRound) checkLogs() {
 }
 
 func (r *crashRound) checkLogLine(h *crashHost, line string) {
-	death, reset := signalLine.FindStringSubmatch(line), resetSessionLine.FindStringSubmatch(line)
+	r.dboxLog.add(r.t, line)
+	death := signalLine.FindStringSubmatch(line)
 	switch {
-	case reset != nil:
-		r.resetSessions = append(r.resetSessions, accountEvent{reset[1], loggedAt(r.t, line)})
 	case strings.Contains(line, "status=bounced"):
 		r.violated(bouncedMail, "%s logs %s", h.name, line)
 	case death != nil:
@@ -187,7 +184,10 @@ func (r *crashRound) checkLogLine(h *crashHost, line string) {
 		r.count("index repairs", 1)
 		if rebuild := mdboxRebuildLine.FindStringSubmatch(line); rebuild != nil {
 			r.count("mdbox rebuilds", 1)
-			r.rebuilds = append(r.rebuilds, accountEvent{rebuild[1], loggedAt(r.t, line)})
+			r.mdboxRebuilds = append(r.mdboxRebuilds, accountEvent{rebuild[1], loggedAt(r.t, line)})
+		}
+		if sdboxRebuildLine.MatchString(line) {
+			r.count("sdbox rebuilds", 1)
 		}
 	}
 }
