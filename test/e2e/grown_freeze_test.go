@@ -41,6 +41,19 @@ var (
 	privateLogDamage = regexp.MustCompile(`Invalid offset: .*min_file_offset|corrupted, indexid=0|fscking index file \(in-memory index\)`)
 )
 
+// A process that cannot open, read or replace a Maildir's index also continues with a copy in its memory. Dovecot names
+// an index "(in-memory index)" only after it has dropped the directory, so a fsck under that name writes no file.
+// It never does that with the indexes of a dbox. The fsck of a stored index has the file's path, and is damage.
+var (
+	refusedIndexFile = regexp.MustCompile(`Error: .*/dovecot\.(list\.)?index\S*( failed)?: (Resource temporarily unavailable|Stale file handle|Input/output error)`)
+	privateFsck      = regexp.MustCompile(`fscking index file \(in-memory index\)$|Index \(in-memory index\): .* - fscking `)
+)
+
+// privateDamage returns the lines in which refused processes complain about the indexes in their own memory.
+func privateDamage(log string) []string {
+	return slices.Concat(linesAfter(log, refusedAppend, privateLogDamage), linesAfter(log, refusedIndexFile, privateFsck))
+}
+
 var dovecotErrors = regexp.MustCompile(`(?m)^.*(Warning|Error|Panic|Fatal): .*$`)
 
 // TestGrownSiteFreezes freezes a busy mail host until the other one has worked in its accounts.
@@ -189,7 +202,7 @@ func (w *indexWatch) wantIntact() {
 		if n := strings.Count(recent, interruptedDelivery); n > 0 {
 			w.interrupted, w.rebuildDue = w.interrupted+n, true
 		}
-		private := linesAfter(log, refusedAppend, privateLogDamage)
+		private := privateDamage(log)
 		for _, line := range indexDamage.FindAllString(recent, -1) {
 			if !slices.Contains(private, line) && !w.caches.isInterruptedPurge(line) {
 				damage = append(damage, s.name+": "+line)
