@@ -26,7 +26,8 @@ type VolumeID uint32
 const RootVolume VolumeID = 0
 
 // Ino is an inode number. Its upper 26 bits are the volume's id, so any inode
-// finds its placement group by arithmetic alone. Numbers are never reused.
+// finds its placement group by arithmetic alone. A running store never reuses a
+// number. One that is restored from an earlier state issues the later numbers again.
 type Ino uint64
 
 const localBits = 38

@@ -3,5 +3,5 @@
 //
 // This package implements the S3 protocol. gateway.go parses a request, auth.go authenticates it, and
 // ops.go selects its handler. Package internal/swiftapi implements the Swift protocol. Both use package
-// package objects, which stores objects and makes the access decisions.
+// objects, which stores objects and makes the access decisions.
 package s3

@@ -4,18 +4,19 @@
 // clock and starts no goroutine, so every replica that applies the same changes
 // to the same keys with the same times arrives at the same bytes.
 //
-//	view.go           the View a caller provides, and the Delta it gets back
-//	keys.go           how keys are laid out
-//	record.go         inode, directory and volume records and their encodings
-//	extent.go         extents: their encoding, and how new ones displace old ones
-//	tx.go, apply.go   one change under way
-//	names.go, rename.go, attr.go, write.go, purge.go, lifecycle.go   the changes
-//	trash*.go         what the trash keeps, its records and its emptying
-//	read.go           lookups and listings
-//	upkeep.go         what scrub and the freeing of chunks ask
-//	describe.go       keys in words
-//	check.go, checknames.go, repair.go   fsck of one volume
-//	mapview.go        a View in memory, for tests and tools
+//	view.go, mapview.go   the View a caller provides, the Delta it gets back, and a View in memory
+//	keys.go, filekeys.go, cleanup.go, describe.go   how keys are laid out and classified, and keys in words
+//	record.go             inode, directory and volume records and their encodings
+//	extent.go, share.go   extents, how new ones displace old ones, and chunks that files share
+//	tx.go, apply.go       one change under way
+//	names.go, rename.go, attr.go, write.go, purge.go, lifecycle.go, movechunk.go, pack.go   the changes
+//	foresee.go            the result of a change that a client executes
+//	trash*.go, moves.go   what the trash keeps, its records and its emptying
+//	ancestors.go, hold.go, quota.go, searchindex.go   the rules above an account, holds, and what quotas count
+//	read.go, dirrange.go, tree.go   lookups and listings
+//	upkeep.go, cold.go    what scrub, the freeing of chunks and tiering ask
+//	catalog.go, roster.go, copied.go   stamps, the list of accounts, and keys from another store
+//	check*.go, repair.go, salvage.go, skip.go   fsck of one volume, and its repair after a loss
 //
 // Keys begin with the volume's id (4 bytes, big-endian as all numbers in keys)
 // and a type:
@@ -30,6 +31,7 @@
 //	t time ino             a trash entry: a removed name and its directory
 //	f chunk                a data-pool chunk that nobody needs any more
 //	b chunk                the body of a chunk that lives with the volume
+//	s chunk                the number of records that name a shared chunk
 //	p vol                  root volume only: a volume being made or removed
 //
 // One counter per volume numbers inodes, cookies and resident chunks, so no
