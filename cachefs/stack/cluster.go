@@ -57,7 +57,8 @@ func dial(ctx context.Context, confDir string, log *slog.Logger, resume *Session
 	if fsid := c.Member.Conf.FSID; c.Map.FSID != fsid {
 		return nil, fault.Foreign.Errorf("%s belongs to cluster %s, but the monitors belong to cluster %s; check --conf", confDir, fsid, c.Map.FSID)
 	}
-	if err := monrpc.CheckMigrated(c.Map); err != nil {
+	c.Map, err = monrpc.AwaitMigration(ctx, c.Map, c.Member.Mons.Map, log)
+	if err != nil {
 		return nil, err
 	}
 	if resume != nil {
