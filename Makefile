@@ -51,7 +51,7 @@ VS  ?=
 
 # The released commits. Files added after the first are linted.
 RELEASE = 4c32eff
-RELEASES = $(RELEASE) 5f49252 843da94d f99e9d65 db22e4a9 508d2437
+RELEASES = $(RELEASE) 5f49252 843da94d f99e9d65 db22e4a9 508d2437 88bc0c86
 RELEASED = $(foreach commit,$(RELEASES),.cache/release/$(commit)/pillarbox)
 
 LINT_VERSION = v2.16.0

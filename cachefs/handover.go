@@ -24,7 +24,7 @@ type State struct {
 	Unlinked []objstore.Ino      `json:"unlinked"` // to purge when they are no longer open
 	Held     []objstore.Ino      `json:"held"`     // to purge when the kernel forgets them
 
-	// These have names in the kernel, which need not look them up again. Release 0.6 passes none.
+	// These have names in the kernel, which need not look them up again.
 	ControlFiles []objstore.Ino `json:"control_files,omitempty"`
 	MapLogs      []objstore.Ino `json:"map_logs,omitempty"`
 	ListLogs     []objstore.Ino `json:"list_logs,omitempty"`

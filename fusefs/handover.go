@@ -164,14 +164,11 @@ func (m *Mounted) recover() {
 		for _, ino := range failed {
 			r.cache.DropPages(ino, 0, 0)
 		}
-		if err := m.DropNames(); err != nil {
+		if err := m.notifier.DropUnusedNames(m.point, m.conn.Dev); err != nil {
 			r.log.Warn("cannot drop the kernel's cached names; a name that changed during the crash may look unchanged", "err", err)
 		}
 	}()
 }
-
-// DropNames makes the kernel look up the names that are not in use. The mount must be serving.
-func (m *Mounted) DropNames() error { return m.notifier.DropUnusedNames(m.point, m.conn.Dev) }
 
 // ErrStopped means that a mount could not serve again after an attempt to pause it.
 var ErrStopped = conn.ErrStopped

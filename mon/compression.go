@@ -5,8 +5,8 @@ import (
 	"pillarbox/objstore"
 )
 
-func setCompression(mode objstore.CompressionMode) editFunc[monapi.Switch] {
-	return func(cm *objstore.Map, _ monapi.Switch) error {
+func setCompression(mode objstore.CompressionMode) editFunc[monapi.None] {
+	return func(cm *objstore.Map, _ monapi.None) error {
 		cm.Compression.Mode = mode
 		return nil
 	}

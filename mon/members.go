@@ -164,7 +164,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 		p.announced = true
 		m.log.Info("in the quorum", "name", info.Name)
 	}
-	say := fmt.Sprintf("%s %s %s%s %s%d", info.Addr, featureWords, versionWord, m.version, runWord, m.started.UnixNano())
+	say := fmt.Sprintf("%s %s%s %s%d", info.Addr, versionWord, m.version, runWord, m.started.UnixNano())
 	if m.db.Damage() != nil {
 		say += " " + wordDamaged
 	}
@@ -190,7 +190,7 @@ func (m *Monitor) present(ctx context.Context, info objstore.MonInfo, p *presenc
 
 // announced is the value of a monitor's key.
 type announced struct {
-	words     []string // its address and its features
+	words     []string // its address, version, run and damage
 	unrenewed string   // why its certificate cannot be renewed
 	lease     int64
 }

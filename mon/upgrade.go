@@ -3,7 +3,6 @@ package mon
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,15 +15,8 @@ import (
 	"pillarbox/objstore"
 )
 
-const (
-	// versionWord begins the word of a monitor's key that has its version.
-	versionWord = "version="
-
-	// featureWords are in a monitor's key because release 0.6 refuses some commands without
-	// them. The last one tells that release from those before it.
-	featureWords = "s3-index revocation backup-age map-format-7 map-format-8 map-format-9 map-format-10 map-format-11 map-format-12 map-format-13 " + wordOf06
-	wordOf06     = "reboot"
-)
+// versionWord begins the word of a monitor's key that has its version.
+const versionWord = "version="
 
 // value returns the rest of the word that begins with prefix.
 func (a announced) value(prefix string) (string, bool) {
@@ -40,10 +32,7 @@ func (a announced) version() string {
 	if version, ok := a.value(versionWord); ok {
 		return version
 	}
-	if slices.Contains(a.words, wordOf06) {
-		return "0.6"
-	}
-	return "0.5 or earlier"
+	return "0.6 or earlier"
 }
 
 // runningPrograms returns everything that is connected to any monitor.
@@ -139,8 +128,8 @@ func upgradeStatus(m *Monitor, ctx context.Context, _ monapi.None) (monapi.Upgra
 	return st, err
 }
 
-// admitOSD refuses the start of an OSD that is too old. Release 0.5 reads this release's
-// formats, so only its report tells.
+// admitOSD refuses the start of an OSD that is too old. Releases 0.5 and 0.6 read this
+// release's formats, so only its report tells.
 func admitOSD(ctx context.Context, m *Monitor, b objstore.OSDInfo, format int) error {
 	cm, _, reports, err := m.sharedState(etcddb.WithLocalReads(ctx))
 	if err != nil {

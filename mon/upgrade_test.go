@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -98,17 +97,17 @@ func TestMigrationWaitsForOlderPrograms(t *testing.T) {
 			}
 		}
 	}
-	putLasting(t, m, db.PrefixMon+"mon.b", "h:1 s3-index map-format-13 run=1")
+	putLasting(t, m, db.PrefixMon+"mon.b", "h:1 s3-index map-format-13 reboot run=1")
 	putReport(monapi.Report{MapFormat: objstore.SiteFormat})
-	defer connect("mx1", "0.6.0")()
-	disconnect := connect("mx2", "0.5.0")
-	const mount = "mount client.a on host mx2 (0.5.0)"
-	refused(fmt.Sprintf("mon.b (0.5 or earlier), osd.%d (0.4 or earlier), %s", o.ID, mount))
+	defer connect("mx1", "0.7.0")()
+	disconnect := connect("mx2", "0.6.0")
+	const mount = "mount client.a on host mx2 (0.6.0)"
+	refused(fmt.Sprintf("mon.b (0.6 or earlier), osd.%d (0.4 or earlier), %s", o.ID, mount))
 	if _, err := m.Boot(t.Context(), o, 0); err != nil {
 		t.Fatalf("an older OSD cannot boot before the migration: %v", err)
 	}
-	putLasting(t, m, db.PrefixMon+"mon.b", "h:1 s3-index reboot run=1")
-	putReport(report("0.6.0"))
+	putLasting(t, m, db.PrefixMon+"mon.b", "h:1 s3-index reboot version=0.7.0 run=1")
+	putReport(report("0.7.0"))
 	refused(mount)
 	disconnect()
 	for range 2 {
@@ -119,9 +118,9 @@ func TestMigrationWaitsForOlderPrograms(t *testing.T) {
 	if _, err := m.Boot(t.Context(), o, objstore.HistoryFormat); !errors.Is(err, objstore.Unsupported) {
 		t.Errorf("boot of an OSD of 0.4: %v", err)
 	}
-	must(t, sendBeat(t, m, o.ID, report("0.5.0")))
+	must(t, sendBeat(t, m, o.ID, report("0.6.0")))
 	if _, err := m.Boot(t.Context(), o, objstore.MapFormat); !errors.Is(err, objstore.Unsupported) || mapOf(t, m).OSD(o.ID).Up {
-		t.Errorf("an OSD of 0.5 stays up, or boots again: %v", err)
+		t.Errorf("an OSD of 0.6 stays up, or boots again: %v", err)
 	}
 	o.Starts, o.Run = o.Starts+1, "upgraded"
 	_, err := m.Boot(t.Context(), o, objstore.MapFormat)
@@ -137,17 +136,13 @@ func TestClientOfStoppedMonitorsIsNoObstacle(t *testing.T) {
 	wantMigrated(t, m, old.Epoch+1)
 }
 
-// Release 0.6 refuses some commands while another monitor lacks one of these words.
-func TestAnnouncementSatisfiesLastRelease(t *testing.T) {
+func TestMonitorAnnouncesVersionAndRun(t *testing.T) {
 	m := joinable(t)
 	m.version = "0.7.0"
 	must(t, m.present(t.Context(), objstore.MonInfo{Name: "mon.a", Addr: "h:1"}, &presence{announced: true}))
 	there, err := m.monsThere(t.Context())
 	must(t, err)
-	a := there["mon.a"]
-	for _, word := range []string{"s3-index", "revocation", "backup-age", "reboot", "map-format-7", "map-format-11", "map-format-12", "map-format-13"} {
-		if !slices.Contains(a.words, word) || a.version() != m.version || a.run() == "" {
-			t.Errorf("the monitor announces %q, want %s, its version and its run", a.words, word)
-		}
+	if a := there["mon.a"]; a.version() != m.version || a.run() == "" {
+		t.Errorf("the monitor announces %q, want its version and its run", a.words)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // fillStore creates a closed store with volumes and with the keys of pooled chunks.
 func fillStore(b *testing.B, volumes, chunks int) Options {
 	opt := testOptions(b.TempDir())
-	opt.Kept, opt.Log = true, slog.New(slog.DiscardHandler)
+	opt.Log = slog.New(slog.DiscardHandler)
 	o, err := Open(b.Context(), opt)
 	if err != nil {
 		b.Fatal(err)

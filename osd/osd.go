@@ -104,8 +104,6 @@ type Options struct {
 	// Keep, of a store that is shipped outside, is the position in the log from
 	// which on it was not shipped yet; nil: it is not shipped. See ReadLog.
 	Keep *uint64
-	// Kept says that bodies of outside pools may lie here; see kept.go.
-	Kept bool
 	// Shipped, unless nil, returns once the log up to a position is outside; what
 	// is Committed waits for it.
 	Shipped func(ctx context.Context, upTo uint64) error

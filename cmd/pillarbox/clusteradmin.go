@@ -23,9 +23,6 @@ func adminFlags(more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{confFlag(), formatFlag()}, more...)
 }
 
-// idleForceFlag is accepted for the sake of scripts, by commands that have nothing to override.
-func idleForceFlag() cli.Flag { return &cli.BoolFlag{Name: "force", Hidden: true} }
-
 func forceFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "force", Usage: "proceed even if data may be lost or mail may become unavailable"}
 }

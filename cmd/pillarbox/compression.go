@@ -11,9 +11,9 @@ import (
 )
 
 func compressionCommand() *cli.Command {
-	set := func(op monapi.Command[monapi.Switch, monapi.Changed], usage string) *cli.Command {
+	set := func(op monapi.Command[monapi.None, monapi.Changed], usage string) *cli.Command {
 		return onStore(&cli.Command{
-			Name: lastWord(op.Name), Usage: usage, Flags: append(reportFlags(), idleForceFlag()),
+			Name: lastWord(op.Name), Usage: usage, Flags: reportFlags(),
 			Action: noOperands(func(c *cli.Context) error { return setCompression(c, op) }),
 		})
 	}
@@ -25,8 +25,8 @@ func compressionCommand() *cli.Command {
 	}}
 }
 
-func setCompression(c *cli.Context, op monapi.Command[monapi.Switch, monapi.Changed]) error {
-	if _, err := ask(c, op, monapi.Switch{Force: c.Bool("force")}); err != nil {
+func setCompression(c *cli.Context, op monapi.Command[monapi.None, monapi.Changed]) error {
+	if _, err := ask(c, op, monapi.None{}); err != nil {
 		return err
 	}
 	return showCompression(c)

@@ -23,7 +23,7 @@ func holdCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "set", Usage: "set or change the hold of a domain or an account", ArgsUsage: "PATH",
-				Flags: adminFlags(idleForceFlag(), shortenNowFlag(),
+				Flags: adminFlags(shortenNowFlag(),
 					&cli.StringFlag{Name: "keep", Usage: "keep mail for this `DURATION` after its deletion, such as 90d or 7y"},
 					&cli.StringFlag{Name: "until", Usage: "keep all mail until `TIME`, such as 2040-01-31"},
 					&cli.BoolFlag{Name: "lock", Usage: "allow only extensions of the hold; this is irreversible"}),

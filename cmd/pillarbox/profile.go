@@ -102,9 +102,8 @@ func followProfile(c *cli.Context, mount adminapi.Target, source admin.Top, acco
 	w, rows := c.App.Writer, c.Int("rows")
 	live := c.String("format") == "text" && c.Int("seconds") == 0 && isTerminal(w)
 	err := adminapi.WatchProfile(ctx, mount, fusefs.By(c.String("by")), account, c.Int("seconds"), func(p adminapi.Profile) error {
-		if last.Profile = p; p.Account != account {
-			return errCannotSelectAccount
-		} else if !live {
+		last.Profile = p
+		if !live {
 			return nil
 		}
 		fmt.Fprint(w, "\x1b[H\x1b[2J")

@@ -65,9 +65,6 @@ func promoteCommand() *cli.Command {
 			if err == nil {
 				err = showText(c, p, promotionText(p, began))
 			}
-			if err == nil && !p.Planned && !p.Unfenced && cluster.Map().WentBack == 0 {
-				return failure(exitFailure, "the monitors run an earlier release, so new mail would reuse the UIDs of lost mail; on one mail host, run: pillarbox skip-uids --since %s MOUNTPOINT", formatTime(began))
-			}
 			if err == nil && p.MissingChunks > 0 {
 				return failure(exitDamaged, "the cluster lacks %s that one of the sites could not read; 'pillarbox status --format json' lists them", plural.Count(p.MissingChunks, "chunk", "chunks"))
 			}

@@ -28,7 +28,7 @@ func tierCommand() *cli.Command {
 				Name: "set", Usage: "move files to a pool once they have been unmodified for some time", ArgsUsage: "PATH POOL AGE | PATH off",
 				Description: "AGE is a duration such as 36h or 30d. Mounts and gateways move the files in the background. " +
 					"Only encrypted accounts move to an external pool. With off, files stay where they are." + cluster,
-				Flags: adminFlags(idleForceFlag(), &cli.BoolFlag{Name: "yes", Usage: "confirm that log shipping covers mail in a pool on OSDs only with --ship-bodies on"}),
+				Flags: adminFlags(&cli.BoolFlag{Name: "yes", Usage: "confirm that log shipping covers mail in a pool on OSDs only with --ship-bodies on"}),
 				Action: func(c *cli.Context) error {
 					if c.NArg() == 2 && units.IsOff(c.Args().Get(1)) {
 						return withRules(setTierRule, "PATH", off)(c)

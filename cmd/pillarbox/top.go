@@ -71,8 +71,6 @@ func accountFlag() cli.Flag {
 	return &cli.StringFlag{Name: "account", Usage: "show only the account at `PATH`, on a mount or from the root of the store"}
 }
 
-var errCannotSelectAccount = errors.New("the mount runs an earlier release, which cannot select an account; leave out --account")
-
 // withTop calls fn with the store's activity, and with the volume of --account or 0.
 func withTop(c *cli.Context, sel admin.Selector, fn func(admin.Top, objstore.VolumeID) error) error {
 	sel.Dir = c.String("account")
@@ -108,8 +106,6 @@ func followTop(c *cli.Context, source admin.Top, q top.Query) error {
 			return nil
 		case err != nil:
 			return err
-		case r.Account != q.Account:
-			return errCannotSelectAccount
 		case asJSON:
 			err = json.NewEncoder(w).Encode(r)
 		case live:

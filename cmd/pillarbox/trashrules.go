@@ -20,7 +20,7 @@ func trashRuleCommands() []*cli.Command {
 		{
 			Name: "set", Usage: "set how long the store, a domain or an account keeps deleted mail", ArgsUsage: "PATH RETENTION",
 			Description: "RETENTION is a duration such as 36h or 30d, forever, or off. It also applies to mail that is already in the trash." + cluster,
-			Flags:       adminFlags(shortenNowFlag(), idleForceFlag()), Action: withRules(namingPending(setRetention), "PATH", "RETENTION"),
+			Flags:       adminFlags(shortenNowFlag()), Action: withRules(namingPending(setRetention), "PATH", "RETENTION"),
 		},
 		{
 			Name: "rm", Aliases: []string{"unset"}, Usage: "remove the retention rule of a path, so that the rule above it applies", ArgsUsage: "PATH",

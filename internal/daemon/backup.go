@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"pillarbox/cachefs/stack"
@@ -88,14 +87,7 @@ func BackUp(ctx context.Context, opt BackupOptions) (_ *adminapi.BackupReport, e
 }
 
 // removeCopy deletes the copy of the cluster that earlier releases kept, which can hold unencrypted mail.
-// It renames the copy first, so that release 0.6 never opens a part of it.
+// Release 0.7 renames the copy before it deletes it, and may have been interrupted.
 func removeCopy(dir *datadir.Dir) error {
-	const unused = datadir.OSDDir + ".unused"
-	if err := dir.Remove(unused); err != nil || !dir.Has(datadir.OSDDir) {
-		return err
-	}
-	if err := os.Rename(dir.File(datadir.OSDDir), dir.File(unused)); err != nil {
-		return err
-	}
-	return dir.Remove(unused)
+	return errors.Join(dir.Remove(datadir.OSDDir), dir.Remove(datadir.OSDDir+".unused"))
 }

@@ -20,7 +20,8 @@ const shipperAttr = "pillarbox.ship.active"
 const shipperRecordInterval = time.Minute
 
 // shipperRecord is written by the active one of several shippers, and is shipped like any change.
-// It lets a successor detect a cluster that went back in time if either shipper runs release 0.5.
+// From it, a successor recognizes an owner that is not ship.Mark.OfCluster, and a copy without
+// bookmarks shows that the cluster went back in time.
 type shipperRecord struct {
 	FSID  string `json:"fsid"`
 	Owner string `json:"owner"` // ship.Mark.ID

@@ -332,7 +332,7 @@ func (in *injection) takeOut() {
 }
 
 func (in *injection) switchCompression() {
-	administer(in, pick(in.rng, monapi.CompressionOn, monapi.CompressionOff), monapi.Switch{})
+	administer(in, pick(in.rng, monapi.CompressionOn, monapi.CompressionOff), monapi.None{})
 }
 
 func (in *injection) skewClock() {

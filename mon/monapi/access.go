@@ -47,7 +47,7 @@ func ParseTTL(s string) (time.Duration, error) {
 // Token is the response to TokenCreate.
 type Token struct {
 	Token   string    `json:"token"`
-	ID      string    `json:"id,omitempty"` // empty from a monitor of the first release
+	ID      string    `json:"id,omitempty"`
 	Expires time.Time `json:"expires"`
 }
 

@@ -19,7 +19,6 @@ const (
 	ShipperClient   ClientKind = "ship"
 	CandidateClient ClientKind = "ship-candidate" // one of several shippers; the active one is also a ShipperClient
 	LibraryClient   ClientKind = "library"
-	UnknownClient   ClientKind = "unknown" // of the first release
 )
 
 // Program is how a client describes itself. The monitors cannot verify it.
@@ -41,7 +40,7 @@ type ClientInfo struct {
 	Revoked     bool      `json:"revoked,omitempty"`
 	Run         string    `json:"run,omitempty"` // differs after each restart
 
-	Keys *objstore.KeyState `json:"keys,omitempty"` // nil until the client reports them, and up to release 0.6
+	Keys *objstore.KeyState `json:"keys,omitempty"` // nil until the client reports them
 
 	AtStandby bool `json:"at_standby,omitempty"` // only in the response to KeyHolders: it is a client of the other site
 }

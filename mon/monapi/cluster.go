@@ -17,8 +17,8 @@ var (
 	GetBalancerStatus = declareBare[*BalancerStatus](Spec{Name: "balancer status", Access: AdminQuery})
 	BalancerOn        = declareBare[*BalancerStatus](Spec{Name: "balancer on"})
 	BalancerOff       = declareBare[*BalancerStatus](Spec{Name: "balancer off"})
-	CompressionOn     = declare[Switch, Changed](Spec{Name: "compression on"})
-	CompressionOff    = declare[Switch, Changed](Spec{Name: "compression off"})
+	CompressionOn     = declareBare[Changed](Spec{Name: "compression on"})
+	CompressionOff    = declareBare[Changed](Spec{Name: "compression off"})
 	UpgradeStatus     = declareBare[Upgrade](Spec{Name: "upgrade status", Access: AdminQuery})
 	UpgradeEnable     = declareBare[Changed](Spec{Name: "upgrade enable"})
 	HashedHomesEnable = declare[Switch, Changed](Spec{Name: "hashed-homes enable"})
@@ -49,7 +49,7 @@ type Upgrade struct {
 
 	Format int `json:"monitor_format,omitempty"` // the newest map format of the responding monitor
 
-	// Monitors has the versions of the running monitors, by name. It is nil from release 0.6.
+	// Monitors has the versions of the running monitors, by name. It is nil only from a monitor that is too old.
 	Monitors map[string]string `json:"monitor_versions,omitzero"`
 }
 

@@ -43,7 +43,7 @@ var released = []sample{
 	pin(GetBalancerStatus, "balancer status"),
 	pin(BalancerOn, "balancer on"),
 	pin(BalancerOff, "balancer off"),
-	pin(CompressionOn, "compression on --force=true"),
+	pin(CompressionOn, "compression on"),
 	pin(CompressionOff, "compression off"),
 	pin(HashedHomesEnable, "hashed-homes enable"),
 	pin(OSDOKToStop, "osd ok-to-stop 1 osd.2"),

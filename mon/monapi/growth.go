@@ -11,7 +11,7 @@ import (
 	"pillarbox/objstore"
 )
 
-// The commands for the history of used space. Monitors of release 0.6 refuse them with objstore.Invalid.
+// The commands for the history of used space.
 var (
 	// GrowthGet only reads the history.
 	GrowthGet = declareBare[Growth](Spec{Name: "growth get", Access: AnyClient})

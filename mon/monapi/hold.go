@@ -21,12 +21,11 @@ type Hold struct {
 	Path           string
 	Seconds, Until int64
 	Above          []objstore.Ino
-	Force          bool
 	Defer          bool // a shorter value waits for grace.Period
 }
 
 func (h *Hold) params() []param {
-	return []param{arg(&h.Dir, inode), arg(&h.Path, text), arg(&h.Seconds, seconds), arg(&h.Until, seconds), list(&h.Above, inode), force(&h.Force), deferred(&h.Defer)}
+	return []param{arg(&h.Dir, inode), arg(&h.Path, text), arg(&h.Seconds, seconds), arg(&h.Until, seconds), list(&h.Above, inode), deferred(&h.Defer)}
 }
 
 func checkHold(h *Hold, args []string, err error) error {

@@ -122,26 +122,25 @@ type TrashRule struct {
 	Dir     objstore.Ino
 	Path    string
 	Seconds int64 // 0 turns the trash off
-	Force   bool
 
 	Defer  bool         // a shorter retention waits for grace.Period
 	Parent objstore.Ino // of Dir; needed with Defer
 }
 
 func (r *TrashRule) params() []param {
-	return []param{arg(&r.Dir, inode), arg(&r.Path, text), arg(&r.Seconds, seconds), force(&r.Force), deferred(&r.Defer), option("parent", &r.Parent, inode)}
+	return []param{arg(&r.Dir, inode), arg(&r.Path, text), arg(&r.Seconds, seconds), deferred(&r.Defer), option("parent", &r.Parent, inode)}
 }
 
 // TrashRuleDir identifies a trash rule; see TrashRule.
 type TrashRuleDir struct {
 	Path string // for the audit log
 
-	Dir, Parent  objstore.Ino
-	Force, Defer bool
+	Dir, Parent objstore.Ino
+	Defer       bool
 }
 
 func (r *TrashRuleDir) params() []param {
-	return []param{arg(&r.Dir, inode), option("path", &r.Path, text), force(&r.Force), deferred(&r.Defer), option("parent", &r.Parent, inode)}
+	return []param{arg(&r.Dir, inode), option("path", &r.Path, text), deferred(&r.Defer), option("parent", &r.Parent, inode)}
 }
 
 func checkTrashRule(r *TrashRule, args []string, err error) error {
@@ -157,12 +156,11 @@ type TierRule struct {
 	Path    string
 	Seconds int64 // 0 turns tiering off; then Pool is empty
 	Pool    string
-	Force   bool
 }
 
 func (r *TierRule) params() []param {
 	pool := optionalArg(&r.Pool, text, r.Seconds != 0 || r.Pool != "")
-	return []param{arg(&r.Dir, inode), arg(&r.Path, text), arg(&r.Seconds, seconds), pool, force(&r.Force)}
+	return []param{arg(&r.Dir, inode), arg(&r.Path, text), arg(&r.Seconds, seconds), pool}
 }
 
 func checkTierRule(r *TierRule, args []string, err error) error {
@@ -174,11 +172,10 @@ func checkTierRule(r *TierRule, args []string, err error) error {
 
 // RuleDir identifies a hold or a tier rule.
 type RuleDir struct {
-	Dir   objstore.Ino
-	Path  string // for the audit log
-	Force bool
+	Dir  objstore.Ino
+	Path string // for the audit log
 }
 
 func (r *RuleDir) params() []param {
-	return []param{arg(&r.Dir, inode), option("path", &r.Path, text), force(&r.Force)}
+	return []param{arg(&r.Dir, inode), option("path", &r.Path, text)}
 }

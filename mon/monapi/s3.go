@@ -38,8 +38,7 @@ func (r *Survey) params() []param {
 	return []param{arg(&r.After, unsigned[uint64](64, "survey position %q"))}
 }
 
-// S3Query selects S3 users. The zero value selects all. A monitor of the first release
-// returns all users for every query.
+// S3Query selects S3 users. The zero value selects all.
 type S3Query struct {
 	By    string  // a mon.S3Index
 	Name  string  // selects the user that has this name in the index

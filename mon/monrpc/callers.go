@@ -6,7 +6,6 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
@@ -47,13 +46,12 @@ func (s *Server) trackCaller(ctx context.Context) (done func()) {
 	return func() {}
 }
 
-// lastingWatch tells the mounts and gateways of the first release from its commands,
-// which also watch the map to read it once.
-const lastingWatch = 2 * time.Second
-
-// trackProgram lists a watcher of the map as a client until ctx ends.
+// trackProgram lists a watcher of the map as a client until ctx ends, if it has described itself.
 func (s *Server) trackProgram(ctx context.Context, id pki.Identity, r *monv1.WatchRequest) {
 	p := r.GetProgram()
+	if p.GetKind() == "" {
+		return
+	}
 	client := monapi.ClientInfo{Name: id.Name, Addr: addressOf(ctx), JoinEpoch: pki.JoinEpoch(certificateOf(ctx)), Program: monapi.Program{
 		Kind: monapi.ClientKind(clip(p.GetKind())), Host: clip(p.GetHost()), Place: clip(p.GetPlace()), Version: watcherVersion(r),
 	}}
@@ -61,15 +59,7 @@ func (s *Server) trackProgram(ctx context.Context, id pki.Identity, r *monv1.Wat
 	if runs := metadata.ValueFromIncomingContext(ctx, runHeader); len(runs) == 1 {
 		client.Run = clip(runs[0])
 	}
-	track := func() { context.AfterFunc(ctx, s.mon.Access.TrackConnection(client)) }
-	switch {
-	case client.Kind != "":
-		track()
-	case r.GetMapFormat() == 0:
-		client.Kind = monapi.UnknownClient
-		timer := time.AfterFunc(lastingWatch, track)
-		context.AfterFunc(ctx, func() { timer.Stop() })
-	}
+	context.AfterFunc(ctx, s.mon.Access.TrackConnection(client))
 }
 
 func watcherVersion(r *monv1.WatchRequest) string {

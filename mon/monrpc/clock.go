@@ -18,9 +18,6 @@ import (
 )
 
 const (
-	// clockHeader is set in the response to Watch. Without it, release 0.6 does not call the Clock service.
-	clockHeader = "pillarbox-clock"
-
 	allClocksUpTo  = 64 // OSDs
 	readClockEvery = 3 * time.Second
 	// clockRetry is the first and the longest pause before a member connects again.

@@ -13,7 +13,7 @@ import (
 
 const (
 	// keysHeader has the objstore.KeyState of a watcher, as JSON. Unlike a command, it is
-	// also open to restricted clients. Monitors of release 0.6 ignore it.
+	// also open to restricted clients.
 	keysHeader = "pillarbox-keys"
 
 	maxReportedKeys = 32

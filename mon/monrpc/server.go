@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"pillarbox/guard"
@@ -248,9 +247,6 @@ func (s *Server) Watch(r *monv1.WatchRequest, out grpc.ServerStreamingServer[mon
 		s.trackProgram(out.Context(), id, r)
 	}
 	if err := s.admitWatcher(out.Context(), r); err != nil {
-		return err
-	}
-	if err := out.SetHeader(metadata.Pairs(clockHeader, "1")); err != nil {
 		return err
 	}
 	if r.Probe {

@@ -149,7 +149,7 @@ func (s *site) open() {
 	}
 	s.must(err)
 	from := st.Pos.To
-	s.osd, err = osd.Open(s.Context(), osd.Options{Dir: filepath.Join(s.dir, "osd"), Map: m, Log: log, Reserve: 1 << 20, Keep: &from, Kept: true, Unclean: true, Grow: func() error {
+	s.osd, err = osd.Open(s.Context(), osd.Options{Dir: filepath.Join(s.dir, "osd"), Map: m, Log: log, Reserve: 1 << 20, Keep: &from, Unclean: true, Grow: func() error {
 		if s.full.Load() {
 			return objstore.NoSpace
 		}

@@ -29,7 +29,7 @@ func (a *adminServer) Scrub(ctx context.Context, req *osdv1.ScrubRequest) (*osdv
 		return nil, err
 	}
 	m := &osdv1.Scrubbed{Ended: s.Ended.Unix(), Chunks: uint64(s.Chunks), Healed: uint64(s.Healed), Bad: uint64(s.Bad), Groups: uint64(s.Groups), Skipped: s.Skipped, Inconsistent: s.Inconsistent}
-	m.FilesChecked, m.ChecksGroups = s.FilesChecked, true // an admin command of 0.6 reads the flag
+	m.FilesChecked = s.FilesChecked
 	for _, d := range s.Replicas {
 		m.Replicas = append(m.Replicas, &osdv1.Differing{Pg: d.PG, What: []byte(d.What), Replaced: d.Replaced})
 	}

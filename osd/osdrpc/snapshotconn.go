@@ -7,7 +7,6 @@ import (
 	"io"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"pillarbox/internal/core/bodycopy"
 	"pillarbox/objstore"
@@ -64,7 +63,7 @@ func (c *Conn) openSnapshot(ctx context.Context, pg uint32, service snapshotClie
 
 func (s *remoteSnapshot) open(ctx, life context.Context, pg uint32, service snapshotClient) (err error) {
 	defer context.AfterFunc(ctx, s.cancel)()
-	if s.stream, err = service.Snapshot(metadata.AppendToOutgoingContext(life, lostBodiesKey, "1")); err != nil {
+	if s.stream, err = service.Snapshot(life); err != nil {
 		return s.c.fail(ctx, err)
 	}
 	resp, err := s.call(ctx, &osdv1.SnapshotRequest{Request: &osdv1.SnapshotRequest_Open{Open: &osdv1.GroupRequest{Pg: pg}}})

@@ -18,10 +18,6 @@ import (
 	"pillarbox/osd/transfer"
 )
 
-// lostBodiesKey, in a stream's metadata, says that the caller takes a response without bodies
-// as bodycopy.ErrLost. An OSD of 0.6 otherwise ends the stream with that error.
-const lostBodiesKey = "pillarbox-lost-bodies"
-
 type snapshotStream = grpc.BidiStreamingServer[osdv1.SnapshotRequest, osdv1.SnapshotResponse]
 
 // Snapshot serves a snapshot to another OSD.
@@ -63,10 +59,10 @@ func serveSnapshot(ctx context.Context, stream snapshotStream, open func(context
 		return err
 	}
 	defer snap.Close()
-	resp := &osdv1.SnapshotResponse{Head: headToWire(snap.Head()), ComparesVolumes: true} // callers of 0.6 read this flag and Plans
+	resp := &osdv1.SnapshotResponse{Head: headToWire(snap.Head())}
 	for {
 		if planner, ok := snap.(transfer.Planner); ok {
-			resp.Plans, resp.Urgent = true, planner.Urgent()
+			resp.Urgent = planner.Urgent()
 		}
 		if err := stream.Send(resp); err != nil {
 			return err
@@ -123,7 +119,7 @@ func answerSnapshot(ctx context.Context, snap transfer.Snapshot, req *osdv1.Snap
 			return nil, d.err
 		}
 		bodies, err := snap.Bodies(ctx, ids)
-		if errors.Is(err, bodycopy.ErrLost) {
+		if errors.Is(err, bodycopy.ErrLost) { // the caller takes a response without bodies for that error
 			return resp, nil
 		}
 		resp.Bodies = bodies

@@ -104,7 +104,7 @@ func (c *Conn) Watch(ctx context.Context, session uint64, w client.Watching) err
 		stream.Send(m) // receiving tells what is wrong
 	}
 	opened := time.Now()
-	send(&osdv1.FromWatcher{Session: session, Signature: c.signature, KnowsObservers: true, ShortLease: w.Renew != nil})
+	send(&osdv1.FromWatcher{Session: session, Signature: c.signature, ShortLease: w.Renew != nil})
 	m, err := stream.Recv()
 	if err != nil {
 		return c.fail(ctx, err)

@@ -22,9 +22,10 @@ const (
 	thirdRelease  = "843da94d"
 	fourthRelease = "f99e9d65"
 	fifthRelease  = "db22e4a9"
+	sixthRelease  = "508d2437"
 )
 
-var releases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, harness.NewestRelease()}
+var releases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease, harness.NewestRelease()}
 
 // releasedCluster runs the first release until upgrade is called.
 func releasedCluster(t *testing.T) *cluster { return clusterOfRelease(t, firstRelease) }

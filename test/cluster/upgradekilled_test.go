@@ -84,7 +84,7 @@ func TestUpgradeKilledNode(t *testing.T) {
 		awaitMount(d, point)
 		s.deliver(point, 2)
 		if s.release != firstRelease && s.release != harness.NewestRelease() {
-			s.wantFailure("a reload needs release 0.6", "reload", "--binary", harness.Binary(s.t), point)
+			s.wantFailure("a reload needs release 0.7", "reload", "--binary", harness.Binary(s.t), point)
 		}
 		d.Kill()
 
@@ -101,7 +101,7 @@ func TestUpgradeKilledNode(t *testing.T) {
 }
 
 // TestUpgradeKilledCluster is TestUpgradeKilledNode for a cluster. Its monitor migrates it
-// while all OSDs are down, and then refuses the mount of a release that is too old.
+// while the OSDs and the mount wait, and then refuses the mount of a release that is too old.
 func TestUpgradeKilledCluster(t *testing.T) {
 	fromEachRelease(t, func(s *killedStore) {
 		released := s.bin
@@ -119,9 +119,10 @@ func TestUpgradeKilledCluster(t *testing.T) {
 		for _, d := range servers {
 			s.upgrade(d)
 		}
-		s.wantMigrated("--conf", s.admin)
+		harness.Eventually(s.t, "the monitor responds", func() bool { _, err := s.try("upgrade", "--conf", s.admin); return err == nil })
 		s.upgrade(mount)
 		awaitMount(mount, point)
+		s.wantMigrated("--conf", s.admin)
 		s.removeTemporaryNames(point)
 		s.deliver(point, 3)
 		s.all.verify(point)
@@ -130,7 +131,7 @@ func TestUpgradeKilledCluster(t *testing.T) {
 		if s.release != harness.NewestRelease() {
 			s.bin = released
 			s.restart(mount)
-			harness.Eventually(s.t, "the old mount is refused", func() bool { return strings.Contains(mount.Log(), "needs release 0.6 or later") })
+			harness.Eventually(s.t, "the old mount is refused", func() bool { return strings.Contains(mount.Log(), "needs release 0.7 or later") })
 			mount.Kill()
 			s.bin = harness.Binary(s.t)
 		}
@@ -138,27 +139,32 @@ func TestUpgradeKilledCluster(t *testing.T) {
 	})
 }
 
-// TestUpgradeWaitsForOlderMount rolls a cluster of the last release that still has a mount of the one before.
-func TestUpgradeWaitsForOlderMount(t *testing.T) {
-	c := clusterOfRelease(t, harness.NewestRelease())
+// TestUpgradeWaitsForOlderPrograms begins to roll a cluster that is too old for that, and has older formats.
+func TestUpgradeWaitsForOlderPrograms(t *testing.T) {
+	c := clusterOfRelease(t, sixthRelease)
 	c.found(3)
 	c.healthy(3)
-	monitor, osd := c.all[0], c.all[1]
-	c.bin = harness.ReleasedBinary(t, fifthRelease)
+	monitor, osd, oldOSDs := c.all[0], c.all[1], slices.Clone(c.all[2:])
 	point, mount := c.mount("old")
+	c.bin = harness.Binary(t)
+	c.refused("runs a release before 0.7", "upgrade")
 	for _, d := range []*daemon{monitor, osd} {
 		c.stop(d)
 		c.upgrade(d)
 	}
 	monitor.Await("the monitor names the obstacle", func() bool { return strings.Contains(monitor.Log(), "mount client.old on host") })
 	osd.Await("the OSD waits", func() bool { return strings.Contains(osd.Log(), "waiting for the migration of the store") })
-	c.awaitText(c.printed("upgrade", "--conf", c.admin), `behind: osd.1 \(0.6.0`, `behind: mount client.old .*\(0.5.0`, "The store has older formats")
+	c.awaitText(c.printed("upgrade", "--conf", c.admin), `behind: osd.1 \(0.6.0`, `behind: mount client.old .*\(0.6.0`, "The store has older formats")
 	c.refused("client.old", "upgrade", "--enable")
 	m := c.load(point, 1, 1)
 	m.goesOn(c, "on the old mount")
 	m.end()
 
 	c.stop(mount)
+	for _, d := range oldOSDs {
+		c.stop(d)
+		c.upgrade(d)
+	}
 	c.healthy(3)
 	point, _ = c.mount("old")
 	m.verify(point)

@@ -38,38 +38,28 @@ func fromReleasesWithBackups(t *testing.T, test func(*restoreTest)) {
 // unmount, so it may be of the second release.
 func TestUpgradeLiveNode(t *testing.T) {
 	harness.Long(t)
-	for _, supervisor := range []string{secondRelease, harness.NewestRelease()} {
-		t.Run(supervisor, func(t *testing.T) { upgradeLiveNode(newRestoreTest(clusterOfRelease(t, supervisor))) })
+	last := harness.NewestRelease()
+	for supervisor, reloads := range map[string][]string{secondRelease: {sixthRelease, last}, last: {last}} {
+		t.Run(supervisor, func(t *testing.T) { upgradeLiveNode(newRestoreTest(clusterOfRelease(t, supervisor)), reloads) })
 	}
 }
 
-func upgradeLiveNode(r *restoreTest) {
+func upgradeLiveNode(r *restoreTest, reloads []string) {
 	var d *daemon
 	r.point, d = r.up("node", slices.Concat([]string{"--retention", "1d", "--durability", "remote"}, r.pool, r.withoutBodies())...)
-	r.bin = harness.ReleasedBinary(r.t, harness.NewestRelease())
-	r.run("reload", "--binary", r.bin, r.point)
+	for _, release := range reloads {
+		r.bin = harness.ReleasedBinary(r.t, release)
+		r.run("reload", "--binary", r.bin, r.point)
+	}
 	u := &liveUpgrade{restoreTest: r, mounted: d, shipper: d, store: []string{"--data", r.path("node")}}
 	u.shipped = func() { r.must(syncDir(r.point)) }
 	u.check()
 }
 
-// TestUpgradeLiveCluster is TestUpgradeLiveNode with a rolling restart of a cluster, at both ends of
-// the range of formats that the last release can have.
+// TestUpgradeLiveCluster is TestUpgradeLiveNode with a rolling restart of a cluster.
 func TestUpgradeLiveCluster(t *testing.T) {
-	harness.Long(t)
-	for name, oldest := range map[string]bool{"oldest": true, "newest": false} {
-		t.Run(name, func(t *testing.T) {
-			upgradeLiveCluster(newRestoreTest(clusterOfRelease(t, harness.NewestRelease())), oldest)
-		})
-	}
-}
-
-func upgradeLiveCluster(r *restoreTest, oldestFormats bool) {
-	r.noCompression = oldestFormats // it then has no daemon format either
+	r := newRestoreTest(clusterOfRelease(t, harness.NewestRelease()))
 	r.found(3)
-	if !oldestFormats {
-		r.awaitText(r.printed("quota", "enable", "--nested", "--conf", r.admin), "done")
-	}
 	r.healthy(3)
 	u := &liveUpgrade{restoreTest: r, others: slices.Clone(r.all)}
 	u.shipped = func() { r.shippedUntil(r.path("copy"), time.Now()) }

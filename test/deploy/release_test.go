@@ -8,26 +8,26 @@ import (
 	"pillarbox/test/harness"
 )
 
-// packageReleases builds /root/0.6.0.deb with that release's program and units, and /root/0.7.0.deb with today's.
+// packageReleases builds /root/0.7.0.deb with that release's program and units, and /root/0.8.0.deb with today's.
 func (h *host) packageReleases() {
 	archive := exec.Command("git", "-C", "../..", "archive", "-o", h.path("/root/units.tar"), harness.NewestRelease()+":deploy/systemd")
 	if out, err := archive.CombinedOutput(); err != nil {
 		h.t.Fatalf("read the released units: %v\n%s", err, out)
 	}
 	h.upload(harness.ReleasedBinary(h.t, harness.NewestRelease()), "/root/pillarbox")
-	h.repack("0.6.0", "install ../pillarbox usr/bin; rm usr/lib/systemd/system/*; tar -C usr/lib/systemd/system -xf ../units.tar")
+	h.repack("0.7.0", "install ../pillarbox usr/bin; rm usr/lib/systemd/system/*; tar -C usr/lib/systemd/system -xf ../units.tar")
 	h.upload(harness.Binary(h.t), "/root/pillarbox")
-	h.repack("0.7.0", "install ../pillarbox usr/bin")
+	h.repack("0.8.0", "install ../pillarbox usr/bin")
 }
 
-// newReleasedSite sets up two servers, a witness and backups with release 0.6. Each host has the new package in /root.
+// newReleasedSite sets up two servers, a witness and backups with release 0.7. Each host has the new package in /root.
 func newReleasedSite(t *testing.T) *site {
 	s := newSite(t, "s1", "s2", "witness")
 	s1, s2 := s.hosts["s1"], s.hosts["s2"]
 	s.control.packageReleases()
 	for _, h := range s.hosts {
-		h.upload(s.control.path("/root/0.6.0.deb"), "/root/old.deb")
-		h.upload(s.control.path("/root/0.7.0.deb"), "/root/pillarbox_0.7.0.deb")
+		h.upload(s.control.path("/root/0.7.0.deb"), "/root/old.deb")
+		h.upload(s.control.path("/root/0.8.0.deb"), "/root/pillarbox_0.8.0.deb")
 		h.run("dpkg -i /root/old.deb")
 	}
 	s1.run("mkdir -p /backup/mail; pillarbox key create" + withKeys)
@@ -35,7 +35,7 @@ func newReleasedSite(t *testing.T) *site {
 	s2.change(s1.change(newServer + withKeys))
 	s1.run(checkKeyCopy)
 	s.hosts["witness"].change("pillarbox setup --witness --join " + s1.token())
-	s1.setTable(s1.openGuide("backup.md").take("Backups", "thin = true\n", "")) // 0.6 refuses the key
+	s1.setTable(s1.openGuide("backup.md").take("Backups"))
 	s1.openGuide("manual-setup.md").run("Add backups")
 	s1.startMailServers()
 	s2.startMailServers()

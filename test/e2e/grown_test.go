@@ -74,7 +74,7 @@ func TestUpgradeGrownSite(t *testing.T) {
 	g.AwaitHealth("s1")
 	harness.Eventually(t, "upgrade names the OSD", func() bool {
 		out, err := g.Try("s1", "upgrade")
-		return err == nil && strings.Contains(out, "behind: "+osd.id+" (0.6")
+		return err == nil && strings.Contains(out, "behind: "+osd.id+" (0.7")
 	})
 	g.stop(osd.id)
 	g.start(osd.id)

@@ -52,7 +52,7 @@ func Binary(t testing.TB) string {
 }
 
 // NewestRelease returns the commit of the newest release.
-func NewestRelease() string { return "508d2437" }
+func NewestRelease() string { return "88bc0c86" }
 
 // ReleasedBinary is the path of the program built from a released commit.
 func ReleasedBinary(t testing.TB, commit string) string {

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -26,10 +25,7 @@ func (s *Store) Forecast(ctx context.Context) summary.Forecast {
 	if err == nil {
 		st, err = s.Status(ctx)
 	}
-	switch {
-	case errors.Is(err, objstore.Invalid):
-		return summary.Forecast{Outlook: summary.Unknown, Reason: "the monitors run an earlier release"}
-	case err != nil:
+	if err != nil {
 		return summary.Forecast{Outlook: summary.Unknown, Reason: terminal.OneLine(err)}
 	}
 	return summary.ForecastOf(st, history.Samples, time.Now())
@@ -52,7 +48,7 @@ type GrowthReport struct {
 // If some accounts are unavailable, it reports the others and returns an error too.
 func (s *Store) Growth(ctx context.Context, top int) (r GrowthReport, _ error) {
 	baseline, err := monapi.GrowthBaseline.Call(ctx, s.Command, monapi.None{})
-	if err != nil && !errors.Is(err, objstore.Invalid) { // monitors of an earlier release have no history
+	if err != nil {
 		return r, err
 	}
 	var before map[objstore.VolumeID]uint64

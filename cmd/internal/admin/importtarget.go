@@ -53,7 +53,7 @@ func (s *Store) OtherMountHosts(ctx context.Context) ([]string, error) {
 func otherMountHosts(self string, clients []monapi.ClientInfo) (hosts []string) {
 	var namesakes []monapi.ClientInfo // cloned machines may share their name
 	for _, c := range clients {
-		switch isMount := c.Kind == monapi.MountClient || c.Kind == monapi.UnknownClient; {
+		switch isMount := c.Kind == monapi.MountClient; {
 		case !isMount || c.Revoked:
 		case c.Host != self:
 			hosts = append(hosts, cmp.Or(c.Host, c.Addr))

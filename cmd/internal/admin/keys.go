@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"pillarbox/internal/core/wait"
-	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/internal/ops/adminapi"
 	"pillarbox/mon/monapi"
@@ -26,17 +24,7 @@ const (
 
 // MountKeys makes the selected mount compare its key file with the store.
 func (s *Store) MountKeys(ctx context.Context) (objstore.KeyState, error) {
-	state, err := adminapi.Unpack(adminapi.CheckKeys.Call(ctx, s.process, adminapi.None{}))
-	if !errors.Is(err, mountpoint.ErrNotServed) {
-		return state, err
-	}
-	// The mount still runs release 0.6, which knows only whether it lacks the whole file.
-	st, err := adminapi.Health.Call(ctx, s.process, adminapi.None{})
-	if err != nil {
-		return state, err
-	}
-	state.Blocked = slices.ContainsFunc(st.Checks, func(c monapi.HealthCheck) bool { return c.Code == string(objstore.KeyMissing) })
-	return state, nil
+	return adminapi.Unpack(adminapi.CheckKeys.Call(ctx, s.process, adminapi.None{}))
 }
 
 // RefreshKeys is MountKeys, and waits briefly until the health of a cluster includes the result.
@@ -80,10 +68,8 @@ func (s *Store) awaitKeyHolders(ctx context.Context, done func([]monapi.ClientIn
 // RequireKeyOnHosts fails unless the selected mount and all other users of the key file have a master
 // key. skip has the names of credentials whose clients do not count, and of hosts whose backups do not.
 func (s *Store) RequireKeyOnHosts(ctx context.Context, id string, skip []string) error {
-	own, err := adminapi.Unpack(adminapi.CheckKeys.Call(ctx, s.process, adminapi.None{}))
+	own, err := s.MountKeys(ctx)
 	switch {
-	case errors.Is(err, mountpoint.ErrNotServed):
-		return errors.New("this mount runs an older release; run 'pillarbox reload' first")
 	case err != nil:
 		return err
 	case own.Active == "" && len(own.File) == 0 && !own.Blocked:
@@ -94,9 +80,7 @@ func (s *Store) RequireKeyOnHosts(ctx context.Context, id string, skip []string)
 		return nil
 	}
 	all, err := s.awaitKeyHolders(ctx, func(all []monapi.ClientInfo) bool { return len(clientsWithout(id, all, skip)) == 0 })
-	if errors.Is(err, objstore.Invalid) {
-		return errors.New("a monitor runs an older release, and does not know the keys of the mail hosts; upgrade it first")
-	} else if err != nil {
+	if err != nil {
 		return fmt.Errorf("list the keys of the mail hosts: %w", err)
 	}
 	lacking, err := s.backupsWithout(ctx, id, all, skip)
@@ -137,7 +121,7 @@ func clientsWithout(id string, all []monapi.ClientInfo, skip []string) (lines []
 		case !c.Connected:
 			lines = append(lines, c.Label()+" is down")
 		case c.Keys == nil:
-			lines = append(lines, c.Label()+" has not reported its keys, and may run an older release")
+			lines = append(lines, c.Label()+" has not reported its keys")
 		default:
 			lines = append(lines, c.Label()+" lacks it")
 		}

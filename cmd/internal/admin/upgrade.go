@@ -12,7 +12,8 @@ import (
 	"pillarbox/objstore"
 )
 
-var errOlderStore = fmt.Errorf("the store still runs an older release than this command; restart or reload it with this release first, see docs/guides/upgrading.md: %w", objstore.NotPermitted)
+var errMonitorTooOld = fmt.Errorf("a monitor or the store's mount runs a release before %s; stop it, install this release and start it again, see docs/guides/upgrading.md: %w",
+	release.Oldest, objstore.NotPermitted)
 
 // refusedFor is how long a client that is too old counts as running. The monitors end each of its connections.
 const refusedFor = 20 * time.Second
@@ -22,6 +23,9 @@ func (s *Store) UpgradeStatus(ctx context.Context) (monapi.Upgrade, error) {
 	u, err := monapi.UpgradeStatus.Call(ctx, s.Command, monapi.None{})
 	if err != nil {
 		return u, err
+	}
+	if u.Monitors == nil {
+		return u, errMonitorTooOld
 	}
 	cm, err := s.Map(ctx)
 	if err != nil {
@@ -40,16 +44,11 @@ func (s *Store) UpgradeStatus(ctx context.Context) (monapi.Upgrade, error) {
 	return u, nil
 }
 
-// monitorsBehind takes the versions of the running monitors, which release 0.6 does not tell.
+// monitorsBehind takes the versions of the running monitors.
 func monitorsBehind(mons []objstore.MonInfo, versions map[string]string, current string) []string {
 	names := []string{}
-	if versions == nil && len(mons) > 1 {
-		return append(names, "the monitor that responded (0.6 or earlier; it cannot tell the versions of the others)")
-	}
 	for _, m := range mons {
 		switch v, running := versions[m.Name]; {
-		case versions == nil:
-			names = append(names, release.Label(m.Name, "0.6 or earlier"))
 		case !running:
 			names = append(names, release.Label(m.Name, "down"))
 		case release.Before(v, current):
@@ -80,7 +79,7 @@ func clientsBehind(clients []monapi.ClientInfo, current string) []string {
 	names := []string{}
 	for _, c := range clients {
 		running := c.Connected || release.TooOld(c.Version) && time.Since(c.LastContact) < refusedFor
-		if running && !c.Revoked && (c.Kind == monapi.UnknownClient || release.Before(c.Version, current)) {
+		if running && !c.Revoked && release.Before(c.Version, current) {
 			names = append(names, release.Label(c.Label(), c.Version))
 		}
 	}
@@ -93,14 +92,8 @@ func (s *Store) EnableUpgrade(ctx context.Context) (monapi.Upgrade, error) {
 	if err != nil {
 		return st, err
 	}
-	if !st.Enabled && st.Monitors == nil { // it would enable the formats of its own release
-		return st, errOlderStore
-	}
 	if _, err := monapi.UpgradeEnable.Call(ctx, s.Command, monapi.None{}); err != nil {
 		return st, err
 	}
-	if st, err = s.UpgradeStatus(ctx); err == nil && !st.Enabled { // another monitor has responded
-		err = errOlderStore
-	}
-	return st, err
+	return s.UpgradeStatus(ctx)
 }

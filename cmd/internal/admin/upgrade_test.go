@@ -11,7 +11,7 @@ import (
 )
 
 func TestProgramsBehind(t *testing.T) {
-	const current = "0.7.0"
+	const current = "0.8.0"
 	mons := []objstore.MonInfo{{Name: "mon.a"}, {Name: "mon.b"}, {Name: "mon.c"}}
 	osd := func(id int, r *monapi.Report) (o monapi.OSDStatus) {
 		o.ID, o.Run, o.Report = id, "now", r
@@ -21,18 +21,17 @@ func TestProgramsBehind(t *testing.T) {
 		return monapi.ClientInfo{Name: "c", Program: monapi.Program{Kind: monapi.MountClient, Host: host, Version: version}, Connected: connected, LastContact: time.Now().Add(-silent)}
 	}
 	got := slices.Concat(
-		monitorsBehind(mons, map[string]string{"mon.a": current + "+1", "mon.b": "0.6"}, current),
-		monitorsBehind(mons[:1], nil, current),
+		monitorsBehind(mons, map[string]string{"mon.a": current + "+1", "mon.b": "0.7.0"}, current),
 		osdsBehind([]monapi.OSDStatus{
-			osd(0, &monapi.Report{Run: "now", Version: current}), osd(1, &monapi.Report{Run: "now", Version: "0.6.0"}),
+			osd(0, &monapi.Report{Run: "now", Version: current}), osd(1, &monapi.Report{Run: "now", Version: "0.7.0"}),
 			osd(2, &monapi.Report{Run: "before", Version: current}), osd(3, nil),
 		}, false, current),
 		clientsBehind([]monapi.ClientInfo{
-			client("new", current, true, 0), client("old", "0.6.0", true, 0), client("stopped", "0.6.0", false, 0),
-			client("refused", "0.5.0", false, 0), client("gone", "0.5.0", false, time.Hour),
+			client("new", current, true, 0), client("old", "0.7.0", true, 0), client("stopped", "0.7.0", false, 0),
+			client("refused", "0.6.0", false, 0), client("gone", "0.6.0", false, time.Hour),
 		}, current))
-	const want = "mon.b (0.6), mon.c (down), mon.a (0.6 or earlier), osd.1 (0.6.0), osd.2 (not reporting), osd.3 (not reporting), " +
-		"mount c on host old (0.6.0), mount c on host refused (0.5.0)"
+	const want = "mon.b (0.7.0), mon.c (down), osd.1 (0.7.0), osd.2 (not reporting), osd.3 (not reporting), " +
+		"mount c on host old (0.7.0), mount c on host refused (0.6.0)"
 	if got := strings.Join(got, ", "); got != want {
 		t.Errorf("behind: %s\nwant:   %s", got, want)
 	}

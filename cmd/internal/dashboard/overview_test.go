@@ -103,7 +103,7 @@ func TestHistoryFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, failure := range []error{objstore.Invalid, nil} { // monitors of an earlier release, and then of this one
+	for _, failure := range []error{objstore.Unavailable, nil} {
 		h.read = time.Time{}
 		err := h.refresh(t.Context(), func(_ context.Context, words []string, options map[string]string, reply any) error {
 			if r, ok := monapi.GrowthRecord.Recognize(words, options); ok && failure == nil {

@@ -108,11 +108,6 @@ func (m *mount) takeOver(ctx context.Context, signals <-chan os.Signal) error {
 	if err := m.fuse.Resume(requests...); err != nil {
 		return fmt.Errorf("%w: %w", supervisor.ErrRestart, err)
 	}
-	if unknown := h.Store != nil && h.Store.Files.ControlFiles == nil; unknown && m.Local != nil { // only a lookup shows which files are indexes
-		if err := m.fuse.DropNames(); err != nil {
-			m.log.Info("cannot drop the kernel's cached names, so a crash can harm the indexes that were in use before this reload", "err", err)
-		}
-	}
 	_ = m.link.Serving(errors.Join(m.serverFailure(), m.enableEncryption(ctx))) // fails only if the supervisor has died
 	return nil
 }

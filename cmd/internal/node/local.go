@@ -78,7 +78,7 @@ func openLocal(ctx context.Context, d *datadir.Dir, opt StoreOptions) (_ *Local,
 		return nil, b, err
 	}
 	l.staged.Store(d.Info.Staged())
-	osdOpt := osd.Options{Dir: d.File(datadir.OSDDir), Map: b.Map, Kept: l.staged.Load(), ExpireTrash: opt.mounted, OpenInodes: opt.openInodes, Memory: opt.OSDMemory, Log: log}
+	osdOpt := osd.Options{Dir: d.File(datadir.OSDDir), Map: b.Map, ExpireTrash: opt.mounted, OpenInodes: opt.openInodes, Memory: opt.OSDMemory, Log: log}
 	if l.OSD, err = osd.Open(ctx, l.Shipping.OSDOptions(osdOpt)); err != nil {
 		return nil, b, adviseRepair(err)
 	}
@@ -193,8 +193,8 @@ func (l *Local) openStaged(ctx context.Context, p *objstore.Pool) (pool.Store, e
 	return l.Shipping.Guard(p, store), nil
 }
 
-// setStaged raises the store's format while bodies may be staged. Older programs
-// would look for those bodies only in the external pool.
+// setStaged records in the store's format whether bodies may be staged. Such a store cannot become
+// an OSD of a cluster, whose clients would look for those bodies only in the external pool.
 func (l *Local) setStaged(staged bool) error {
 	if l.staged.Load() == staged {
 		return nil

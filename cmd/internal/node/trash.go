@@ -21,9 +21,7 @@ func (m *mount) serveTrash(s *adminapi.Server, store adminapi.Enforcer) {
 		if err != nil {
 			return adminapi.TrashSettings{}, err
 		}
-		settings := adminapi.TrashSettingsOf(cm)
-		settings.SingleNode = m.Local != nil
-		return settings, nil
+		return adminapi.TrashSettingsOf(cm), nil
 	})
 	adminapi.ServeResult(s, adminapi.ListTrash, func(ctx context.Context, r adminapi.TrashRequest) ([]adminapi.TrashEntry, error) {
 		entries, err := m.Client.Trash(ctx, r.Volume, r.After)

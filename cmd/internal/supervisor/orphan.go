@@ -17,8 +17,7 @@ import (
 // connection open and the directory locked, so the mount hangs instead of failing.
 func AbortOrphaned(ctx context.Context, point string) error {
 	return mountpoint.AbortIf(point, func(dir string) bool {
-		supervised := (&datadir.Dir{Path: dir}).Has(datadir.SupervisorSocketFile) // release 0.1 has no supervisor
-		if !supervised || !datadir.LockOutlivesHolder(dir) {
+		if !datadir.LockOutlivesHolder(dir) {
 			return false
 		}
 		// A supervisor in another PID namespace only seems to have exited. Even if it is stopped, it still listens.

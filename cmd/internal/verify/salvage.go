@@ -110,7 +110,7 @@ func (v *verifier) checkUnmounted(ctx context.Context) error {
 		return fmt.Errorf("--salvage-mdbox must list the running mounts, which needs the admin's credentials: %w", err)
 	}
 	for _, c := range clients {
-		if mount := c.Kind == monapi.MountClient || c.Kind == monapi.UnknownClient; mount && c.Connected && !c.Revoked {
+		if c.Kind == monapi.MountClient && c.Connected && !c.Revoked {
 			return fmt.Errorf("the store is mounted on host %q; before --salvage-mdbox, stop the mail servers and the mount on every host", cmp.Or(c.Host, c.Addr))
 		}
 	}

@@ -12,16 +12,10 @@
     pb_unwanted: MON_DOWN
   when: pb_daemon.kind == 'mon'
 
-# The restart ends the reservation. A program or monitor before 0.4 cannot reserve, and checks only OSDs.
+# The restart ends the reservation.
 - name: Reserve the stop
-  ansible.builtin.shell: |
-    daemon={{ pb_daemon.member | quote }}
-    out=$(pillarbox osd ok-to-stop --conf /etc/pillarbox --reserve --ttl {{ [pb_timeout | int, 86400] | min }}s "$daemon" 2>&1)
-    rc=$?
-    case "$rc $out" in
-    "2 "*reserve* | *"no command"*) [ {{ pb_daemon.kind }} = mon ] || pillarbox osd ok-to-stop --conf /etc/pillarbox "$daemon" ;;
-    *) echo "$out"; exit $rc ;;
-    esac
+  ansible.builtin.command: >-
+    pillarbox osd ok-to-stop --conf /etc/pillarbox --reserve --ttl {{ [pb_timeout | int, 86400] | min }}s {{ pb_daemon.member | quote }}
   register: pb_ok_to_stop
   until: pb_ok_to_stop.rc == 0
   retries: "{{ pb_retries }}"

@@ -9,7 +9,7 @@ import (
 )
 
 // Oldest is the earliest release whose programs can run beside this one.
-const Oldest = "0.6"
+const Oldest = "0.7"
 
 // Before reports whether version a is an earlier release than b. A development build precedes
 // its release, and builds of one release are equal. It is false if either is not a version.

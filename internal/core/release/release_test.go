@@ -19,8 +19,8 @@ func TestBefore(t *testing.T) {
 			}
 		}
 	}
-	if TooOld("") || TooOld("custom") || TooOld("0.6.0") || !TooOld("0.5.0") {
-		t.Error("only a stated version before 0.6 is too old")
+	if TooOld("") || TooOld("custom") || TooOld("0.7.0") || !TooOld("0.6.0") {
+		t.Error("only a stated version before 0.7 is too old")
 	}
 }
 

@@ -4,7 +4,7 @@ package version
 import "runtime/debug"
 
 // release is replaced by the linker in packages.
-var release = "0.7.0"
+var release = "0.8.0-dev"
 
 // String returns the release and, for a build from a checkout, its commit.
 func String() string {

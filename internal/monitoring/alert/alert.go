@@ -11,14 +11,12 @@ package alert
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"sync"
 	"syscall"
 	"time"
 
 	"pillarbox/mon/monapi"
-	"pillarbox/objstore"
 )
 
 const (
@@ -99,9 +97,7 @@ func (s Site) Configure(ctx context.Context, n Settings) error {
 	_ = r.load()                         // this replaces a damaged copy
 	if r.monitors == nil {
 		n.apply(&r.State)
-	} else if err := r.swap(ctx, monapi.AlertsSet, n.apply); errors.Is(err, objstore.Invalid) {
-		return fmt.Errorf("upgrade and restart the monitors first: %w", err)
-	} else if err != nil {
+	} else if err := r.swap(ctx, monapi.AlertsSet, n.apply); err != nil {
 		return err
 	}
 	return r.save()

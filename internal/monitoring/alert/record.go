@@ -87,7 +87,7 @@ func (r *record) fetch(ctx context.Context) (s State, revision uint64, _ error) 
 	if err == nil {
 		err = json.Unmarshal(stored.State, &s)
 	}
-	if s.Route == nil && s.Configured.Equal(r.Configured) { // a host with release 0.6 drops the field
+	if s.Route == nil && s.Configured.Equal(r.Configured) { // a host with release 0.6 has stored the state without it
 		s.Route = r.Route
 	}
 	if r.Unshared {

@@ -4,7 +4,6 @@ package top
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -79,8 +78,6 @@ func (c *Collector) addOSDs(ctx context.Context, cm *objstore.Map, r *Report) *a
 				r.OSDs = append(r.OSDs, OSD{o.ID, o.Host, loadOf(&s.Total)})
 			case !o.Up:
 				r.Unknown = append(r.Unknown, UnknownOSD{o.ID, o.Host, Down, ""})
-			case errors.Is(err, objstore.Unsupported):
-				r.Unknown = append(r.Unknown, UnknownOSD{o.ID, o.Host, OlderRelease, ""})
 			default:
 				r.Unknown = append(r.Unknown, UnknownOSD{o.ID, o.Host, Unreachable, terminal.OneLine(err)})
 			}

@@ -10,7 +10,7 @@ import (
 	"pillarbox/objstore"
 )
 
-// fakeOSD 0 reads a lot, 1 has many operations, 2 hangs and 3 is of an older release.
+// fakeOSD 0 reads a lot, 1 has many operations, 2 hangs and 3 fails.
 type fakeOSD struct {
 	Daemon
 	id int
@@ -27,7 +27,7 @@ func (f fakeOSD) Activity(ctx context.Context) (*activity.Sample, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	default:
-		return nil, objstore.Unsupported
+		return nil, objstore.Unavailable
 	}
 	s.Clients["client.mx1"] = &s.Total
 	return s, nil
@@ -39,7 +39,7 @@ func TestCollect(t *testing.T) {
 		for id := range 5 {
 			cm.OSDs = append(cm.OSDs, objstore.OSDInfo{ID: id, Up: id < 4})
 		}
-		notes := []string{"The activity of osd.4 is unknown (down).", "The activity of osd.2 is unknown (unreachable).", "The activity of osd.3 is unknown (older release)."}
+		notes := []string{"The activity of osd.4 is unknown (down).", "The activity of osd.2, osd.3 is unknown (unreachable)."}
 		for order, first := range map[Order]int{ByOps: 1, ByRead: 0} {
 			r, err := c.Collect(t.Context(), cm, Query{Order: order, Rows: 1})
 			if err != nil || r.Complete() || r.OSDs[0].ID != first || r.Clients[0].Load != (Load{Ops: 11, Read: 1000}) || !slices.Equal(r.Notes(), notes) {

@@ -88,9 +88,8 @@ type Reason string
 
 // The reasons.
 const (
-	Down         Reason = "down"
-	Unreachable  Reason = "unreachable"
-	OlderRelease Reason = "older release"
+	Down        Reason = "down"
+	Unreachable Reason = "unreachable"
 )
 
 // UnknownOSD is an OSD whose activity a report lacks.
@@ -108,7 +107,7 @@ func (r *Report) Complete() bool {
 
 // Notes returns a sentence for each limitation of the report.
 func (r *Report) Notes() (notes []string) {
-	for _, reason := range []Reason{Down, Unreachable, OlderRelease} {
+	for _, reason := range []Reason{Down, Unreachable} {
 		var names []string
 		for _, o := range r.Unknown {
 			if o.Reason == reason {

@@ -35,7 +35,7 @@ func (t tree) ReadDir(ctx context.Context, dir objstore.Ino, after uint64, limit
 func (t tree) ask(ctx context.Context, ino objstore.Ino, request func(d Daemon, pg uint32) error) error {
 	pg := t.cm.Group(ino.Volume())
 	_, err := leader.Ask(ctx, t.cm, pg, -1, func(id int) error {
-		if slices.ContainsFunc(t.unknown, func(o UnknownOSD) bool { return o.ID == id && o.Reason != OlderRelease }) {
+		if slices.ContainsFunc(t.unknown, func(o UnknownOSD) bool { return o.ID == id }) {
 			return objstore.Unavailable
 		}
 		d, err := t.connect(id)

@@ -3,7 +3,6 @@ package shipping
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -70,11 +69,7 @@ func (k locationKeys) report(ctx context.Context, mons monapi.Sender, recorded s
 func ReportUncopiedKey(ctx context.Context, mons monapi.Sender, key monapi.UncopiedKey) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	err := monapi.BackupKey.Send(ctx, mons, key)
-	if errors.Is(err, objstore.Invalid) { // the monitor runs an older release
-		return nil
-	}
-	return err
+	return monapi.BackupKey.Send(ctx, mons, key)
 }
 
 func (src Source) keys(ctx context.Context) (locationKeys, error) {

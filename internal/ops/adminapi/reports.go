@@ -27,7 +27,7 @@ type StatusReport struct {
 	Crashes    uint32   `json:"crashes,omitempty"`    // of its workers, since it was mounted
 	Uptime     float64  `json:"uptime_seconds"`
 	Health     string   `json:"health"`             // "ok" or "error"
-	Severity   string   `json:"severity,omitempty"` // as in monapi.Status.Health; absent before release 0.4
+	Severity   string   `json:"severity,omitempty"` // as in monapi.Status.Health
 	Problems   []string `json:"problems"`
 	Mountpoint string   `json:"mountpoint"`
 	Data       string   `json:"data,omitempty"`

@@ -41,10 +41,7 @@ type TrashSettings struct {
 	Rules       objstore.TrashRules
 	FSID        string
 	VolumeDepth int
-	SingleNode  bool // for older commands
-
 	HashedHomes bool `json:",omitempty"`
-	NestedRules bool `json:",omitempty"` // release 0.6 reads it
 }
 
 // Layout returns the store's account layout.
@@ -54,10 +51,7 @@ func (s TrashSettings) Layout() objstore.AccountLayout {
 
 // TrashSettingsOf returns what a cluster map says about the trash.
 func TrashSettingsOf(cm *objstore.Map) TrashSettings {
-	return TrashSettings{
-		Rules: cm.Trash, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth,
-		HashedHomes: cm.HashedHomes, NestedRules: cm.Format >= objstore.LossesFormat,
-	}
+	return TrashSettings{Rules: cm.Trash, FSID: cm.FSID, VolumeDepth: cm.VolumeDepth, HashedHomes: cm.HashedHomes}
 }
 
 // TrashRequest asks for the page of a volume's trash that follows an entry.

@@ -44,11 +44,7 @@ func (t Target) process() adminapi.Target { return adminapi.Mount(t.Root()) }
 func (t Target) storePath() string { return strings.TrimPrefix(t.Path, t.Root()) }
 
 func (t Target) records(ctx context.Context) (ship.Erasures, error) {
-	list, err := adminapi.Unpack(adminapi.Erasures.Call(ctx, t.process(), adminapi.None{}))
-	if errors.Is(err, mountpoint.ErrNotServed) {
-		err = errors.New("this mount runs an older release; run 'pillarbox reload' first")
-	}
-	return list, err
+	return adminapi.Unpack(adminapi.Erasures.Call(ctx, t.process(), adminapi.None{}))
 }
 
 // Account is one life of an account.

@@ -56,12 +56,7 @@ func (a *arbiter) mayHaveLostMonitor(id int) bool {
 	if c := a.contacts[id]; c.watched || len(a.cm.Mons) < 2 {
 		return c.reached
 	}
-	for _, r := range a.reports {
-		if len(r.Reachable) > 0 {
-			return true
-		}
-	}
-	return len(a.reports) == 0 // OSDs up to release 0.4 do not list the peers that they reach
+	return true
 }
 
 // DecideEarly replaces Decide after an election of the monitors. Running OSDs may have no report

@@ -138,7 +138,6 @@ func TestMissingReports(t *testing.T) {
 		"the monitor of all hangs": {func(c *judged) { clear(c.reports) }, beatGrace / 2, true},
 		"it is dead":               {func(c *judged) { c.miss(2, 0, 1) }, time.Second, false},
 		"it has just booted":       {func(c *judged) { c.cm.OSD(2).Up = false; c.run(time.Minute); c.cm.OSD(2).Up = true }, beatGrace / 2, true},
-		"old peers":                {func(c *judged) { c.reports = map[int]monapi.Report{0: {}, 1: {}} }, time.Second, false},
 		"the only monitor resumes": {func(c *judged) { clear(c.reports); c.cm.Mons, c.now = nil, c.now.Add(time.Minute) }, resumeTime, true},
 	} {
 		c := newJudged(t, "abc")

@@ -66,9 +66,6 @@ func (p Programs) Obstacles() (daemons, clients []string) {
 		add(&daemons, fmt.Sprint("osd.", id), Version(p.OSDs[id].Version, p.OSDs[id].MapFormat))
 	}
 	for _, c := range p.Clients {
-		if c.Kind == monapi.UnknownClient {
-			c.Version = Version(c.Version, 0)
-		}
 		if c.Connected && !c.Revoked && !p.predatesMonitors(c.LastContact) {
 			add(&clients, c.Label(), c.Version)
 		}

@@ -13,8 +13,8 @@ import (
 )
 
 // convertTable indexes the users that releases up to 0.6 keep in one table under db.KeyS3, in one
-// transaction. That key remains as an empty value of db.IndexedFormat, which tells release 0.6
-// where to look. It changes nothing if another monitor has written the key meanwhile.
+// transaction. That key remains as an empty value of db.IndexedFormat, which marks the conversion
+// as done. It changes nothing if another monitor has written the key meanwhile.
 func (m *Service) convertTable(ctx context.Context) error {
 	res, err := m.DB.Get(ctx, db.KeyS3)
 	if err != nil {

@@ -90,7 +90,6 @@ type Scrubbed struct {
 	Skipped       []uint32               `protobuf:"varint,7,rep,packed,name=skipped,proto3" json:"skipped,omitempty"` // placement groups
 	Inconsistent  []string               `protobuf:"bytes,8,rep,name=inconsistent,proto3" json:"inconsistent,omitempty"`
 	FilesChecked  map[uint32]uint64      `protobuf:"bytes,9,rep,name=files_checked,json=filesChecked,proto3" json:"files_checked,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	ChecksGroups  bool                   `protobuf:"varint,10,opt,name=checks_groups,json=checksGroups,proto3" json:"checks_groups,omitempty"` // the OSD knows files_checked and ScrubRequest.groups
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -186,13 +185,6 @@ func (x *Scrubbed) GetFilesChecked() map[uint32]uint64 {
 		return x.FilesChecked
 	}
 	return nil
-}
-
-func (x *Scrubbed) GetChecksGroups() bool {
-	if x != nil {
-		return x.ChecksGroups
-	}
-	return false
 }
 
 type Differing struct {
@@ -452,7 +444,7 @@ type InodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pg    uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
 	Ino   uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
-	// Only for Prefetch: the bodies whose data the response may omit. Releases up to 0.5 ignore them.
+	// Only for Prefetch: the bodies whose data the response may omit.
 	Offered       []*ChunkID `protobuf:"bytes,3,rep,name=offered,proto3" json:"offered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -792,7 +784,7 @@ type ReadDirRequest struct {
 	After uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
 	Max   uint32                 `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
 	Attrs bool                   `protobuf:"varint,5,opt,name=attrs,proto3" json:"attrs,omitempty"`
-	// The entries that the client has; see package retained. Releases up to 0.5 ignore them.
+	// The entries that the client has; see package retained.
 	Offered       []*ReadDirRequest_Block `protobuf:"bytes,6,rep,name=offered,proto3" json:"offered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6105,19 +6097,18 @@ func (x *HoldResponse) GetKnown() bool {
 	return false
 }
 
-// FromWatcher: the first one has only session, signature, knows_observers and short_lease.
+// FromWatcher: the first one has only session, signature and short_lease.
 type FromWatcher struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Session        uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Beat           uint64                 `protobuf:"varint,2,opt,name=beat,proto3" json:"beat,omitempty"`
-	Ack            *Ack                   `protobuf:"bytes,3,opt,name=ack,proto3" json:"ack,omitempty"`
-	Bye            bool                   `protobuf:"varint,4,opt,name=bye,proto3" json:"bye,omitempty"`
-	Signature      []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`                                  // of the monitors, that the session is the caller's
-	KnowsObservers bool                   `protobuf:"varint,6,opt,name=knows_observers,json=knowsObservers,proto3" json:"knows_observers,omitempty"` // the client leaves changes of directory names to the leader
-	ShortLease     bool                   `protobuf:"varint,7,opt,name=short_lease,json=shortLease,proto3" json:"short_lease,omitempty"`
-	Handover       bool                   `protobuf:"varint,8,opt,name=handover,proto3" json:"handover,omitempty"` // the last message: the session moves to another process
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Beat          uint64                 `protobuf:"varint,2,opt,name=beat,proto3" json:"beat,omitempty"`
+	Ack           *Ack                   `protobuf:"bytes,3,opt,name=ack,proto3" json:"ack,omitempty"`
+	Bye           bool                   `protobuf:"varint,4,opt,name=bye,proto3" json:"bye,omitempty"`
+	Signature     []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"` // of the monitors, that the session is the caller's
+	ShortLease    bool                   `protobuf:"varint,7,opt,name=short_lease,json=shortLease,proto3" json:"short_lease,omitempty"`
+	Handover      bool                   `protobuf:"varint,8,opt,name=handover,proto3" json:"handover,omitempty"` // the last message: the session moves to another process
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FromWatcher) Reset() {
@@ -6183,13 +6174,6 @@ func (x *FromWatcher) GetSignature() []byte {
 		return x.Signature
 	}
 	return nil
-}
-
-func (x *FromWatcher) GetKnowsObservers() bool {
-	if x != nil {
-		return x.KnowsObservers
-	}
-	return false
 }
 
 func (x *FromWatcher) GetShortLease() bool {
@@ -7417,23 +7401,19 @@ func (x *ItemBounds) GetLast() []byte {
 }
 
 type SnapshotResponse struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Head   *GroupPiece            `protobuf:"bytes,1,opt,name=head,proto3" json:"head,omitempty"`
-	Ranges []*ItemRange           `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	Items  []*Item                `protobuf:"bytes,3,rep,name=items,proto3" json:"items,omitempty"`
-	More   bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
-	Bodies [][]byte               `protobuf:"bytes,5,rep,name=bodies,proto3" json:"bodies,omitempty"`
-	// Sent with the head: the OSD serves sums_from, and ranges with a last key.
-	ComparesVolumes bool         `protobuf:"varint,6,opt,name=compares_volumes,json=comparesVolumes,proto3" json:"compares_volumes,omitempty"`
-	Sums            []*VolumeSum `protobuf:"bytes,7,rep,name=sums,proto3" json:"sums,omitempty"`
-	// The OSD serves changed, plan and ready, and sets urgent in every response.
-	Plans         bool       `protobuf:"varint,8,opt,name=plans,proto3" json:"plans,omitempty"`
-	Urgent        bool       `protobuf:"varint,9,opt,name=urgent,proto3" json:"urgent,omitempty"`
-	Changed       []uint32   `protobuf:"varint,10,rep,packed,name=changed,proto3" json:"changed,omitempty"` // volumes
-	Planned       uint32     `protobuf:"varint,12,opt,name=planned,proto3" json:"planned,omitempty"`
-	Ready         []*ChunkID `protobuf:"bytes,13,rep,name=ready,proto3" json:"ready,omitempty"`
-	ChangesKnown  bool       `protobuf:"varint,14,opt,name=changes_known,json=changesKnown,proto3" json:"changes_known,omitempty"` // changed and items cover all changes
-	Busy          bool       `protobuf:"varint,15,opt,name=busy,proto3" json:"busy,omitempty"`                                     // the request has done nothing, and is to be repeated
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Head          *GroupPiece            `protobuf:"bytes,1,opt,name=head,proto3" json:"head,omitempty"`
+	Ranges        []*ItemRange           `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Items         []*Item                `protobuf:"bytes,3,rep,name=items,proto3" json:"items,omitempty"`
+	More          bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
+	Bodies        [][]byte               `protobuf:"bytes,5,rep,name=bodies,proto3" json:"bodies,omitempty"`
+	Sums          []*VolumeSum           `protobuf:"bytes,7,rep,name=sums,proto3" json:"sums,omitempty"`
+	Urgent        bool                   `protobuf:"varint,9,opt,name=urgent,proto3" json:"urgent,omitempty"`           // set in every response of an OSD that plans
+	Changed       []uint32               `protobuf:"varint,10,rep,packed,name=changed,proto3" json:"changed,omitempty"` // volumes
+	Planned       uint32                 `protobuf:"varint,12,opt,name=planned,proto3" json:"planned,omitempty"`
+	Ready         []*ChunkID             `protobuf:"bytes,13,rep,name=ready,proto3" json:"ready,omitempty"`
+	ChangesKnown  bool                   `protobuf:"varint,14,opt,name=changes_known,json=changesKnown,proto3" json:"changes_known,omitempty"` // changed and items cover all changes
+	Busy          bool                   `protobuf:"varint,15,opt,name=busy,proto3" json:"busy,omitempty"`                                     // the request has done nothing, and is to be repeated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7503,25 +7483,11 @@ func (x *SnapshotResponse) GetBodies() [][]byte {
 	return nil
 }
 
-func (x *SnapshotResponse) GetComparesVolumes() bool {
-	if x != nil {
-		return x.ComparesVolumes
-	}
-	return false
-}
-
 func (x *SnapshotResponse) GetSums() []*VolumeSum {
 	if x != nil {
 		return x.Sums
 	}
 	return nil
-}
-
-func (x *SnapshotResponse) GetPlans() bool {
-	if x != nil {
-		return x.Plans
-	}
-	return false
 }
 
 func (x *SnapshotResponse) GetUrgent() bool {
@@ -8837,7 +8803,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"raft.proto\">\n" +
 	"\fScrubRequest\x12\x16\n" +
 	"\x06resume\x18\x01 \x01(\bR\x06resume\x12\x16\n" +
-	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xaa\x03\n" +
+	"\x06groups\x18\x02 \x03(\rR\x06groups\"\x8b\x03\n" +
 	"\bScrubbed\x12\x14\n" +
 	"\x05ended\x18\x01 \x01(\x03R\x05ended\x12\x16\n" +
 	"\x06chunks\x18\x02 \x01(\x04R\x06chunks\x12\x16\n" +
@@ -8847,12 +8813,11 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\breplicas\x18\x06 \x03(\v2\x1b.pillarbox.osd.v1.DifferingR\breplicas\x12\x18\n" +
 	"\askipped\x18\a \x03(\rR\askipped\x12\"\n" +
 	"\finconsistent\x18\b \x03(\tR\finconsistent\x12Q\n" +
-	"\rfiles_checked\x18\t \x03(\v2,.pillarbox.osd.v1.Scrubbed.FilesCheckedEntryR\ffilesChecked\x12#\n" +
-	"\rchecks_groups\x18\n" +
-	" \x01(\bR\fchecksGroups\x1a?\n" +
+	"\rfiles_checked\x18\t \x03(\v2,.pillarbox.osd.v1.Scrubbed.FilesCheckedEntryR\ffilesChecked\x1a?\n" +
 	"\x11FilesCheckedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"K\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01J\x04\b\n" +
+	"\x10\v\"K\n" +
 	"\tDiffering\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\fR\x04what\x12\x1a\n" +
@@ -9292,17 +9257,16 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x06holder\x18\x02 \x01(\v2\x1a.pillarbox.osd.v1.FileLockR\x06holder\x12\x12\n" +
 	"\x04loan\x18\x03 \x01(\x04R\x04loan\"$\n" +
 	"\fHoldResponse\x12\x14\n" +
-	"\x05known\x18\x01 \x01(\bR\x05known\"\xfa\x01\n" +
+	"\x05known\x18\x01 \x01(\bR\x05known\"\xd7\x01\n" +
 	"\vFromWatcher\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x12\n" +
 	"\x04beat\x18\x02 \x01(\x04R\x04beat\x12'\n" +
 	"\x03ack\x18\x03 \x01(\v2\x15.pillarbox.osd.v1.AckR\x03ack\x12\x10\n" +
 	"\x03bye\x18\x04 \x01(\bR\x03bye\x12\x1c\n" +
-	"\tsignature\x18\x05 \x01(\fR\tsignature\x12'\n" +
-	"\x0fknows_observers\x18\x06 \x01(\bR\x0eknowsObservers\x12\x1f\n" +
+	"\tsignature\x18\x05 \x01(\fR\tsignature\x12\x1f\n" +
 	"\vshort_lease\x18\a \x01(\bR\n" +
 	"shortLease\x12\x1a\n" +
-	"\bhandover\x18\b \x01(\bR\bhandover\"{\n" +
+	"\bhandover\x18\b \x01(\bR\bhandoverJ\x04\b\x06\x10\a\"{\n" +
 	"\x03Ack\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04busy\x18\x02 \x03(\x04R\x04busy\x120\n" +
@@ -9383,23 +9347,21 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\n" +
 	"ItemBounds\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\fR\x05after\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\fR\x04last\"\x81\x04\n" +
+	"\x04last\x18\x02 \x01(\fR\x04last\"\xcc\x03\n" +
 	"\x10SnapshotResponse\x120\n" +
 	"\x04head\x18\x01 \x01(\v2\x1c.pillarbox.osd.v1.GroupPieceR\x04head\x123\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x1b.pillarbox.osd.v1.ItemRangeR\x06ranges\x12,\n" +
 	"\x05items\x18\x03 \x03(\v2\x16.pillarbox.osd.v1.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\bR\x04more\x12\x16\n" +
-	"\x06bodies\x18\x05 \x03(\fR\x06bodies\x12)\n" +
-	"\x10compares_volumes\x18\x06 \x01(\bR\x0fcomparesVolumes\x12/\n" +
-	"\x04sums\x18\a \x03(\v2\x1b.pillarbox.osd.v1.VolumeSumR\x04sums\x12\x14\n" +
-	"\x05plans\x18\b \x01(\bR\x05plans\x12\x16\n" +
+	"\x06bodies\x18\x05 \x03(\fR\x06bodies\x12/\n" +
+	"\x04sums\x18\a \x03(\v2\x1b.pillarbox.osd.v1.VolumeSumR\x04sums\x12\x16\n" +
 	"\x06urgent\x18\t \x01(\bR\x06urgent\x12\x18\n" +
 	"\achanged\x18\n" +
 	" \x03(\rR\achanged\x12\x18\n" +
 	"\aplanned\x18\f \x01(\rR\aplanned\x12/\n" +
 	"\x05ready\x18\r \x03(\v2\x19.pillarbox.osd.v1.ChunkIDR\x05ready\x12#\n" +
 	"\rchanges_known\x18\x0e \x01(\bR\fchangesKnown\x12\x12\n" +
-	"\x04busy\x18\x0f \x01(\bR\x04busyJ\x04\b\v\x10\f\"5\n" +
+	"\x04busy\x18\x0f \x01(\bR\x04busyJ\x04\b\x06\x10\aJ\x04\b\b\x10\tJ\x04\b\v\x10\f\"5\n" +
 	"\tVolumeSum\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\rR\x06volume\x12\x10\n" +
 	"\x03sum\x18\x02 \x01(\fR\x03sum\"1\n" +

@@ -14,7 +14,7 @@
 #   which is always reloaded.
 # @param reserve_restarts
 #   Whether a monitor or OSD restarts only after 'osd ok-to-stop' has reserved its stop.
-#   This needs admin credentials in /etc/pillarbox, and three monitors of release 0.4 or newer.
+#   This needs admin credentials in /etc/pillarbox, and three monitors.
 class pillarbox (
   Pillarbox::Settings $settings = {
     'mount' => { 'mountpoint' => '/mail', 'data' => '/var/lib/pillarbox/store' },

@@ -57,7 +57,7 @@ func countObjects(h *objects.Handle, limit int) (t tally, read int, _ error) {
 	}
 	if t.estimated && h.Own && h.Store.VolumeUsage != nil {
 		files, bytes, err := h.Store.VolumeUsage(h.Ctx, h.Dir.Volume())
-		if err != nil { // as from an OSD of the first release
+		if err != nil {
 			h.Store.Log.Debug("cannot read the usage of a container", "bucket", h.Name, "err", err)
 		} else if files > 0 {
 			t.objects, t.bytes = max(t.objects, files-1), max(t.bytes, bytes) // without the top directory
