@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -18,7 +17,7 @@ func (h *Host) dovecotUse(_ context.Context, m *mount) (*mailServer, error) {
 		return nil, err
 	}
 	server := &mailServer{Name: "Dovecot", units: []string{"dovecot"}}
-	for _, p := range append(d.Paths(), dovecot.Path{Path: d.Value("home")}) {
+	for _, p := range append(d.Paths(), dovecot.Path{Path: d.Home()}) {
 		if p.Kind == dovecot.Mail && p.Personal() && m.holds(p.Path) {
 			server.Homes = append(server.Homes, p.Path)
 		}
@@ -29,29 +28,20 @@ func (h *Host) dovecotUse(_ context.Context, m *mount) (*mailServer, error) {
 	if users, err := h.users(); len(server.Homes)+len(users) == 0 {
 		return nil, err
 	}
-	if uid := d.Value("uid"); uid != "" && !strings.Contains(uid, "%") {
+	if uid := d.Owner().User; uid != "" && !strings.Contains(uid, "%") {
 		server.Users = []string{uid}
 	}
 	return server, nil
 }
 
 // changeSetting returns a finding whose fix overrides a setting at the end of the main file.
-func changeSetting(d *dovecot.Settings, s dovecot.Setting, value, problem string) Finding {
-	if s.Inside("userdb") { // a second block would add a userdb
-		return Finding{Problem: problem, Advice: fmt.Sprintf("Set the userdb field %s to %q.", s.Name, value)}
+func changeSetting(d *dovecot.Settings, c dovecot.Change, problem string) Finding {
+	lines := c.Lines()
+	if lines == nil {
+		return Finding{Problem: problem, Advice: fmt.Sprintf("Set the userdb field %s to %q.", c.Name, c.To)}
 	}
-	var lines []string
-	for _, block := range s.Blocks {
-		lines = append(lines, block+" {")
-	}
-	lines = slices.Concat(lines, []string{s.Name + " = " + value}, slices.Repeat([]string{"}"}, len(s.Blocks)))
-	return automatic(problem, change{file: d.File, edit: appendLines(lines...), verify: "doveconf -n", apply: reloadDovecot})
+	return automatic(problem, change{file: d.File, edit: appendLines(lines...), verify: dovecot.CheckCommand, apply: reloadDovecot})
 }
-
-var (
-	domainVariable = regexp.MustCompile(`%[A-Z]*d|\bdomain\b[^{]*\}`)
-	stripsDomain   = regexp.MustCompile(`^(%[A-Z]*n|%\{[^}]*\busername\b[^}]*\})$`)
-)
 
 func (h *Host) checkDovecot(ctx context.Context, r *Result) {
 	if len(h.mounts) == 0 {
@@ -72,17 +62,13 @@ func (h *Host) checkDovecot(ctx context.Context, r *Result) {
 
 func (h *Host) checkDovecotSettings(ctx context.Context, d *dovecot.Settings, r *Result) {
 	paths := d.Paths()
-	needsDomain := slices.ContainsFunc(paths, func(p dovecot.Path) bool { return domainVariable.MatchString(p.Path) })
-	for _, s := range d.List {
-		if s.Name == "mail_fsync" && s.Value == "never" {
-			r.add(changeSetting(d, s, "optimized", fmt.Sprintf("%s is never, so a crash loses acknowledged mail.", s)))
-		}
-		if s.Name == "auth_username_format" && !s.Inside("passdb") && !s.Inside("userdb") && needsDomain && stripsDomain.MatchString(s.Value) {
-			format := map[string]string{"2.3": "%Lu", "2.4": "%{user | lower}"}[d.Version]
-			r.add(changeSetting(d, s, format, fmt.Sprintf("%s removes the domain, which the path of the mail needs.", s)).manual())
-		}
+	for _, c := range d.UnsyncedWrites() {
+		r.add(changeSetting(d, c, fmt.Sprintf("%s is %s, so a crash loses acknowledged mail.", c.Setting, c.Value)))
 	}
-	if users, err := h.users(); !r.failed(err) && len(users)+len(d.Lookups()) == 0 && !h.inStore(d.Value("home")) &&
+	for _, c := range d.LostDomains() {
+		r.add(changeSetting(d, c, fmt.Sprintf("%s removes the domain, which the path of the mail needs.", c.Setting)).manual())
+	}
+	if users, err := h.users(); !r.failed(err) && len(users)+len(d.Lookups()) == 0 && !h.inStore(d.Home()) &&
 		!slices.ContainsFunc(paths, func(p dovecot.Path) bool { return p.Kind == dovecot.Mail && filepath.IsAbs(p.Path) }) {
 		r.advise(pointDovecot, "No user of Dovecot has a home in the store.")
 		return // an inbox that moved into such a home would still be outside
@@ -113,9 +99,9 @@ func (h *Host) checkLocalPath(ctx context.Context, d *dovecot.Settings, p doveco
 			r.advise(pointDovecot+" "+importFirst, "Dovecot keeps mail in %s, which is outside the store.", p.Path)
 		}
 	case dovecot.Inbox:
-		f := changeSetting(d, p.Setting, p.Without(p.Kind), "Dovecot keeps the inbox in "+p.Path+", which is outside the store.").manual()
-		if p.Name == "mail_inbox_path" { // an empty value is not the default, and would hide the inbox
-			f.Fix, f.Advice = "", "Then remove mail_inbox_path from Dovecot's settings, and reload it."
+		f := changeSetting(d, p.Without(p.Kind), "Dovecot keeps the inbox in "+p.Path+", which is outside the store.").manual()
+		if !p.IsOption() { // an empty value is not the default, and would hide the inbox
+			f.Fix, f.Advice = "", "Then remove "+p.Name+" from Dovecot's settings, and reload it."
 		}
 		f.Advice = strings.TrimSpace(importFirst + " " + f.Advice)
 		r.add(f)
@@ -141,5 +127,5 @@ func localIndex(d *dovecot.Settings, p dovecot.Path) Finding {
 	if !p.IsCache() {
 		return Finding{Problem: problem, Advice: "These files may hold flags or UIDs. Stop Dovecot, move them into each user's home, and change the path on all hosts."}
 	}
-	return changeSetting(d, p.Setting, p.Without(p.CacheKinds()...), problem).manual()
+	return changeSetting(d, p.Without(p.CacheKinds()...), problem).manual()
 }

@@ -81,7 +81,7 @@ func (h *Host) isStandby() bool {
 
 // receivesFromOtherHosts reports whether mail can arrive without a delivering server on this host.
 func (h *Host) receivesFromOtherHosts(ctx context.Context, d *dovecot.Settings) bool {
-	return slices.ContainsFunc(d.List, func(s dovecot.Setting) bool { return s.Inside("service lmtp") && s.Inside("inet_listener") }) ||
+	return d.HasLMTPPort() ||
 		slices.ContainsFunc(h.mounts, func(m *mount) bool {
 			_, readOnly := m.Settings["ro"]
 			several, err := h.severalMailHosts(ctx, m)
@@ -102,10 +102,8 @@ func (h *Host) runningDovecot(ctx context.Context, server mailServer, r *Result)
 	if !d.ServesLogins() {
 		r.examined("delivery only (Dovecot serves neither IMAP nor POP3)")
 	}
-	for _, p := range d.Paths() {
-		if p.Kind == dovecot.Mail && p.Personal() && p.Inside("protocol") {
-			r.unknown("%s may name another inbox than the one that doveadm reports", p.Setting)
-		}
+	for _, s := range d.LocationsOfProtocols() {
+		r.unknown("%s may name another inbox than the one that doveadm reports", s)
 	}
 	return instance
 }

@@ -67,11 +67,11 @@ func (t *tracer) checkAccess(ctx context.Context, name, inbox string) error {
 	} else if !master.Sees(dir) {
 		t.result.add(automatic("The running Dovecot does not see the mount.", change{apply: "systemctl try-restart dovecot"}))
 	}
-	entry, err := userdbEntry(ctx, name)
+	settings, err := t.dovecot.ForUser(ctx, name)
 	if err != nil {
 		return err
 	}
-	owner, err := mailOwner(t.dovecot.WithUser(entry))
+	owner, err := mailOwner(settings.Owner())
 	if err != nil {
 		return fmt.Errorf("the owner of the mail of %s: %w", name, err)
 	}
@@ -83,13 +83,12 @@ func (t *tracer) checkAccess(ctx context.Context, name, inbox string) error {
 }
 
 // mailOwner returns the credentials of a user's mail processes. The settings have names or numbers.
-func mailOwner(d *dovecot.Settings) (*syscall.Credential, error) {
-	ids := []string{d.Value("uid")}
+func mailOwner(owner dovecot.Owner) (*syscall.Credential, error) {
+	ids := []string{owner.User}
 	if u, err := user.Lookup(ids[0]); err == nil {
 		ids[0] = u.Uid
 	}
-	others := strings.Fields(strings.ReplaceAll(d.Value("access_groups"), ",", " "))
-	for _, group := range append([]string{d.Value("gid")}, others...) {
+	for _, group := range owner.Groups {
 		if g, err := user.LookupGroup(group); err == nil {
 			group = g.Gid
 		}

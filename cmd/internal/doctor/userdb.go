@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"pillarbox/internal/host/program"
 	"pillarbox/internal/mailserver/dovecot"
 )
 
@@ -26,9 +25,9 @@ func (h *Host) sampleUsers(ctx context.Context, d *dovecot.Settings, r *Result) 
 			if strings.ContainsAny(name, "*?") { // doveadm would list all matching users
 				continue
 			}
-			var entry string
-			if entry, cause = userdbEntry(ctx, name); cause == nil {
-				users = append(users, d.WithUser(entry))
+			var user *dovecot.Settings
+			if user, cause = d.ForUser(ctx, name); cause == nil {
+				users = append(users, user)
 			}
 		}
 	}
@@ -38,8 +37,4 @@ func (h *Host) sampleUsers(ctx context.Context, d *dovecot.Settings, r *Result) 
 	}
 	r.failed(fmt.Errorf("the userdb %s can override paths, but %w", d.Lookups()[0], cause))
 	return []*dovecot.Settings{d}
-}
-
-func userdbEntry(ctx context.Context, name string) (string, error) {
-	return program.Output(ctx, "doveadm", "user", "-u", "--", name)
 }

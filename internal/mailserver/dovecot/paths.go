@@ -117,6 +117,9 @@ func (d *Settings) Directories() []Path {
 	return slices.DeleteFunc(all, func(p Path) bool { return !filepath.IsAbs(p.Path) })
 }
 
+// IsOption reports whether the path is one of several in its setting, such as INDEX in a location.
+func (p Path) IsOption() bool { return strings.Contains(p.Value, ":"+string(p.Kind)+"=") }
+
 // Personal excludes public, shared and virtual folders.
 func (p Path) Personal() bool { return !p.Inside("namespace") || p.Inside("namespace inbox") }
 
@@ -128,13 +131,14 @@ func (p Path) Fixed() string {
 	return filepath.Clean(p.Path)
 }
 
-// Without returns the value of the path's setting without some kinds of paths.
-func (p Path) Without(kinds ...Kind) string {
+// Without removes some kinds of paths from the path's setting.
+func (p Path) Without(kinds ...Kind) Change {
 	if _, own := pathKinds[p.Name]; own {
-		return ""
+		return Change{p.Setting, ""}
 	}
-	return strings.Join(slices.DeleteFunc(strings.Split(p.Value, ":"), func(option string) bool {
+	kept := slices.DeleteFunc(strings.Split(p.Value, ":"), func(option string) bool {
 		kind, _, _ := strings.Cut(option, "=")
 		return slices.Contains(kinds, Kind(kind))
-	}), ":")
+	})
+	return Change{p.Setting, strings.Join(kept, ":")}
 }

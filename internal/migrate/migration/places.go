@@ -26,7 +26,7 @@ type place struct {
 // subjectOf names the setting behind a path of a user, or of the settings for "".
 func subjectOf(p dovecot.Path, user string) string {
 	subject := p.String()
-	if strings.Contains(p.Value, ":"+string(p.Kind)+"=") {
+	if p.IsOption() {
 		subject = string(p.Kind) + " in " + subject
 	}
 	if user != "" {
@@ -111,7 +111,7 @@ func (m *migration) judgeFormerPlaces(ctx context.Context, places []place, curre
 // judgeOrigin checks a namespace or attachment directory in the store, if no run has seen it elsewhere.
 func (j *pathJudge) judgeOrigin(ctx context.Context, p dovecot.Path) {
 	dir, subject := resolve(p.Fixed()), subjectOf(p, "")
-	isNamespace := p.Kind == dovecot.Mail && !p.Personal() && !strings.HasPrefix(p.Value, "virtual:")
+	isNamespace := p.Kind == dovecot.Mail && !p.Personal() && !p.Virtual
 	if !isNamespace && p.Kind != dovecot.Attachments || !mountpoint.Within(dir, j.Store.Point) {
 		return
 	}
