@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -122,9 +123,15 @@ func IsFolderTree(dir string) bool {
 	})
 }
 
+// folderGUID matches the directory of a folder in Dovecot's index layout.
+var folderGUID = regexp.MustCompile(`/[0-9a-f]{32}$`)
+
 // homeOf returns the place in dst of the home that has a mail root of src.
 func (s Store) homeOf(root, src, dst string) string {
 	home := dst + strings.TrimPrefix(root, src)
+	if parent := filepath.Dir(home); folderGUID.MatchString(home) && IsMailRootName(parent) {
+		home = parent
+	}
 	if IsMailRootName(home) && home != s.Point {
 		return filepath.Dir(home)
 	}
