@@ -19,6 +19,8 @@ import (
 	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/migrate/migration"
 	"pillarbox/internal/offsite/restore"
+	"pillarbox/internal/ops/adminapi"
+	"pillarbox/internal/ops/audit"
 )
 
 func migrationCommand() *cli.Command {
@@ -134,12 +136,33 @@ func runMigration(c *cli.Context, args []string) error {
 	case err == nil && r.Unmount == migration.Needed:
 		err = failure(exitFailure, "mail remains in the store; move each listed directory with --only, or remove it, and repeat the command")
 	}
+	if !opt.DryRun {
+		adminapi.Record(c.Context, adminapi.MountOf(opt.Dst), err, audit.Migrate, migrationWords(opt, r)...)
+	}
 	text := migrationText(r, opt.DryRun)
 	if r.BackedUp {
 		text += "A new backup has the moved mail.\n"
 	}
 	text += retirementText(r, opt) + movedBackText(r, opt)
 	return errors.Join(showText(c, r, text), err)
+}
+
+// migrationWords describes a run for the audit log. The command of --kick may have a password.
+func migrationWords(opt migration.Options, r *migration.Report) []string {
+	words := []string{opt.Src, opt.Dst, fmt.Sprint("accounts=", r.Moved)}
+	if opt.Back {
+		words = append(words, "--back")
+	}
+	if opt.Force {
+		words = append(words, "--force")
+	}
+	if opt.Delete {
+		words = append(words, "--delete")
+	}
+	for _, path := range opt.Only {
+		words = append(words, "--only="+path)
+	}
+	return words
 }
 
 // warnOfBackups says that the moved mail leaves the backups of its old place.

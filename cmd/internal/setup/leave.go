@@ -177,7 +177,8 @@ func (d *departure) addRelease(forced bool) {
 				return err
 			}
 			// A server with its old settings may have created an account since the first check.
-			if list := d.obstacles(ctx, d.dependence(ctx)); len(list) > 0 {
+			needs := d.dependence(ctx)
+			if list := append(d.obstacles(ctx, needs), needs.Unloaded...); len(list) > 0 {
 				return errors.New(strings.Join(list, "; "))
 			}
 			return nil

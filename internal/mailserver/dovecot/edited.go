@@ -6,8 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/host/program"
 )
 
 // EditedFile is Server.EditedFile.
@@ -54,20 +55,14 @@ func (s *Server) editedNow() (string, error) {
 }
 
 // loadTime returns the start of the newest config process. It reads the files, and a reload replaces it.
-// Without such a process, the result is the time of the boot.
+// Without such a process, the result is the zero time.
 func (s *Server) loadTime() (time.Time, error) {
-	const tick = 10 * time.Millisecond
-	all, err := procfs.AllProcs()
-	if err != nil {
-		return time.Time{}, err
-	}
-	var newest time.Duration
-	for _, p := range all {
-		if stat, ended := p.Stat(); ended == nil && stat.Comm == "config" && stat.PPID == s.PID {
-			newest = max(newest, time.Duration(stat.Starttime+1)*tick)
+	processes, err := program.Processes("config")
+	var newest time.Time
+	for _, p := range processes {
+		if p.Parent == s.PID && p.Started.After(newest) {
+			newest = p.Started
 		}
 	}
-	var uptime unix.Timespec
-	err = unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime)
-	return time.Now().Add(newest - time.Duration(uptime.Nano())), err
+	return newest, err
 }

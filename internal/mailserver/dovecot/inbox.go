@@ -62,10 +62,19 @@ func (d *Settings) ServesLogins() bool {
 // InboxPath asks the running server where a user's inbox is, and returns "" for an unknown user.
 // The server answers from the settings that it has loaded, and creates no file.
 func (s *Instance) InboxPath(ctx context.Context, user string) (string, error) {
+	return s.inboxPath(ctx, s.socket, user)
+}
+
+// InboxPath is Instance.InboxPath. The server must have Settings.
+func (s *Server) InboxPath(ctx context.Context, user string) (string, error) {
+	return s.Settings.inboxPath(ctx, s.proc("cwd/doveadm-server"), user)
+}
+
+func (d *Settings) inboxPath(ctx context.Context, socket, user string) (string, error) {
 	if strings.ContainsAny(user, "*?") { // doveadm would list the matches
 		return "", nil
 	}
-	out, err := program.Output(ctx, "doveadm", "-f", "json", "mailbox", "path", "-S", s.socket, "-u", user, "INBOX")
+	out, err := program.Output(ctx, "doveadm", "-c", d.File, "-f", "json", "mailbox", "path", "-S", socket, "-u", user, "INBOX")
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == noSuchUser {
 		return "", nil
 	} else if err != nil {

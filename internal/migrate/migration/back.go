@@ -45,6 +45,9 @@ func (m *migration) judgeBack(ctx context.Context) error {
 	for _, text := range d.Unknown {
 		m.notice(text)
 	}
+	if len(d.OldPaths) == 0 {
+		d.OldPaths = d.Unloaded
+	}
 	switch {
 	case ctx.Err() != nil:
 	case len(r.Remaining) > 0:

@@ -25,10 +25,11 @@ const (
 	Exim    = "Exim"
 )
 
-// Dependence says why this host still needs a store. The entries of Remaining, OldPaths and Unknown are for the admin.
+// Dependence says why this host still needs a store. The entries of the first four lists are for the admin.
 type Dependence struct {
 	Remaining []string // mail that this host would not have without the store
 	OldPaths  []string // settings that must still be changed
+	Unloaded  []string // servers that must be reloaded, because they may still have such settings
 	Unknown   []string // what could not be checked
 	Others    []string // files and directories of the store that no mail server uses
 	Servers   []string // the mail servers that use the store
@@ -55,7 +56,10 @@ func CheckDependence(ctx context.Context, store mailimport.Store, dir string, do
 	for _, s := range dovecots {
 		c.note(Dovecot, c.checkDovecot(ctx, s))
 	}
-	c.note(Postfix, c.checkPostfix(ctx))
+	p, err := postfix.ReadSettings(ctx)
+	c.note(Postfix, cmp.Or(err, c.checkPostfix(ctx, p)))
+	c.Unloaded, err = runningServers{dovecots, p, c.users, c.needsStore}.unloaded(ctx)
+	c.note("the running servers", err)
 	c.note(Exim, c.checkExim(ctx))
 	for _, rel := range append(c.uncopiedFiles(), c.others...) {
 		if first, _, _ := strings.Cut(rel, "/"); c.dirNames[first] { // such as attachments, indexes, or a home with mbox files
@@ -143,11 +147,10 @@ func (c *dependenceCheck) checkDovecot(ctx context.Context, s *dovecot.Server) e
 	return s.EachUser(ctx, user)
 }
 
-func (c *dependenceCheck) checkPostfix(ctx context.Context) error {
+func (c *dependenceCheck) checkPostfix(ctx context.Context, p postfix.Settings) error {
 	const sample = 10
-	p, err := postfix.ReadSettings(ctx)
-	if p == nil || err != nil {
-		return err
+	if p == nil {
+		return nil
 	}
 	paths := c.beginServer(Postfix, p.Files())
 	defer c.endServer(paths)

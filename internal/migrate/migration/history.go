@@ -34,7 +34,15 @@ type history struct {
 	// Moving means that mail may have moved since the last call of Options.NeedsBackup.
 	Moving bool `json:"moving,omitempty"`
 
+	// SessionsEnded means that Dovecot's sessions have begun after the last run that moved mail or found an old path.
+	SessionsEnded bool `json:"sessions_ended,omitempty"`
+
 	changed bool
+}
+
+func (h *history) setSessionsEnded(ended bool) {
+	h.changed = h.changed || ended != h.SessionsEnded
+	h.SessionsEnded = ended
 }
 
 func readHistory(src string) (h history, _ error) {

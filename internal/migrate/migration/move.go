@@ -170,6 +170,7 @@ const shortPass = time.Second
 
 // switchOver copies a directory while it is in use, and then switches it.
 func (m *migration) switchOver(ctx context.Context, s *switchover, kick kickCommand, copied time.Time) error {
+	m.history.setSessionsEnded(false)
 	if err := m.expectMove(); err != nil {
 		return err
 	}

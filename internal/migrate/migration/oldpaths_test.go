@@ -13,6 +13,7 @@ func TestOldPathsHaveFileAndLine(t *testing.T) {
 	dir := filepath.Dir(o.Dovecots[0].Settings.File)
 	shell(t, dir, `mkdir conf.d; printf 'mail_location = maildir:~/Maildir\n!include conf.d/*.conf\n' >dovecot.conf
 		printf '%smail_home = %s/%%d/%%n\n' '#' `+o.Src+` '' `+o.Src+` | tee conf.d/home.conf conf.d/home.conf.old`)
+	startConfigProcess(t)
 	want := []string{"Dovecot: " + dir + "/conf.d/home.conf:2 has " + o.Src + "/%d/%n"}
 	if got := run(t, o).OldPaths; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -16,6 +16,8 @@ func withDovecot(t *testing.T, o Options, homes, setting, dir string) Options {
 	bin := t.TempDir()
 	must(t, os.WriteFile(bin+"/doveadm", []byte("#!/bin/sh\nexit 67\n"), 0o700))
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	must(t, os.WriteFile(bin+"/dovecot.conf", nil, 0o600))
+	startConfigProcess(t)
 	settings, err := dovecot.Parse(fmt.Sprintf("# 2.3.19 (1): %s/dovecot.conf\nmail_home = %s/%%d/%%n\n%s\n", bin, homes, strings.ReplaceAll(setting, "DIR", dir)))
 	must(t, err)
 	o.Dovecots = []*dovecot.Server{{PID: os.Getpid(), Settings: settings}}

@@ -68,6 +68,12 @@ func (m *migration) judge(ctx context.Context) error {
 		old.check("virtual_mailbox_base", base)
 		m.listOldPaths(old)
 	}
+	if len(m.report.OldPaths) == 0 {
+		m.judgeRunningServers(ctx, found.names)
+	}
+	if !m.DryRun {
+		err = cmp.Or(err, m.endOldSessions(ctx))
+	}
 	switch r := &m.report; {
 	case m.DryRun:
 	case err != nil || len(r.Failures)+len(r.Remaining) > 0:
@@ -83,6 +89,10 @@ func (m *migration) judge(ctx context.Context) error {
 func (m *migration) inSource(dir string) bool {
 	_, ok := m.counterpart(resolve(dir))
 	return ok
+}
+
+func (m *migration) isOldPath(dir string) bool {
+	return passesThrough(dir, m.source) || m.inSource(dir)
 }
 
 func (m *migration) listOldPaths(old *oldPaths) {
@@ -168,7 +178,7 @@ func (m *migration) judgeSource(ctx context.Context) (found findings, err error)
 func (m *migration) judgeServer(ctx context.Context, s *server, found findings, current currentDirs) bool {
 	j := &pathJudge{migration: m, findings: found, current: current}
 	j.settled = slices.Clone(found.settled)
-	j.old = newOldPaths(Dovecot, s.Settings.Files(), func(dir string) bool { return passesThrough(dir, m.source) || m.inSource(dir) })
+	j.old = newOldPaths(Dovecot, s.Settings.Files(), m.isOldPath)
 	for _, p := range s.Settings.Directories() {
 		j.judge(p, "")
 		j.judgeOrigin(ctx, p)
@@ -193,6 +203,7 @@ func (m *migration) judgeServer(ctx context.Context, s *server, found findings, 
 	if listErr != nil {
 		m.unsure(fmt.Sprintf("%v cannot list its users, so some may have mail elsewhere: %v", s, listErr))
 	}
+	s.serves = j.serves
 	if j.serves {
 		j.old.checkSettings(s.Settings)
 		m.listOldPaths(j.old)
@@ -285,7 +296,10 @@ func (j *pathJudge) remain(p dovecot.Path, subject, dir, user string) {
 		j.settled = append(j.settled, dir)
 	}
 	advice := program.Line("stop Dovecot, change the setting, and run: pillarbox import --no-convert %s %s", dir, j.to(filepath.Base(dir)))
+	onOldDisk := deviceOf(dir) == deviceOf(j.source) && deviceOf(dir) != deviceOf("/")
 	switch {
+	case isSystemSpool(dir) && onOldDisk:
+		advice = "'pillarbox import --mbox maildirs' converts it; then change the setting"
 	case isSystemSpool(dir):
 		j.notice(fmt.Sprintf("the system's mail spool %s stays; 'pillarbox import --mbox maildirs' converts it", dir))
 		return

@@ -18,6 +18,7 @@ type server struct {
 	*dovecot.Server
 	names  map[string]string // of the users that it lists, by directory; nil until needed
 	proven bool              // it has opened a moved account
+	serves bool              // the migration's mail, as judge has found
 }
 
 // findServers takes the shared directories from Dovecot, and checks that it can reach the new side.

@@ -120,6 +120,9 @@ func (m *migration) survey(ctx context.Context) error {
 		}
 		return m.note(ctx, n.rel, err)
 	})
+	if r.Accounts > 0 {
+		m.requireLoadedSettings(ctx)
+	}
 	if m.Back && m.Store.Cluster {
 		m.checkOtherHosts(ctx)
 	} else if m.Kick == "" && m.otherHostsMayUse(m.source) {
