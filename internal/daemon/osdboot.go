@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 
@@ -17,6 +18,7 @@ import (
 	"pillarbox/mon/monrpc"
 	"pillarbox/mon/pki"
 	"pillarbox/objstore"
+	"pillarbox/objstore/durable"
 	"pillarbox/objstore/fault"
 )
 
@@ -26,7 +28,7 @@ func joinOSD(ctx context.Context, opt OSDOptions) error {
 		if d := (&datadir.Dir{Path: opt.Dir}); d.Has(datadir.StoreFile) {
 			return fault.Foreign.Errorf("the conversion of the single-node store in %s was interrupted; run 'pillarbox setup --disk %[1]s'", opt.Dir)
 		}
-		return nil
+		return endJoin(opt.Dir)
 	}
 	if opt.Token.missing() {
 		return fault.Usage.Errorf("%s has not joined a cluster: pass --token with a token from 'pillarbox token create osd', or name a file that holds it with --token-file", opt.Dir)
@@ -41,7 +43,7 @@ func joinOSD(ctx context.Context, opt OSDOptions) error {
 	if err := checkAddr("addr", opt.Addr); err != nil {
 		return err
 	}
-	o := objstore.OSDInfo{UUID: mon.NewFSID(), Host: opt.Host, Rack: opt.Rack, Weight: opt.Weight, Witness: opt.Witness}
+	o := objstore.OSDInfo{Host: opt.Host, Rack: opt.Rack, Weight: opt.Weight, Witness: opt.Witness}
 	if o.Witness && o.Weight != 0 {
 		return fault.Usage.Errorf("a witness holds no data pool and takes no --weight")
 	}
@@ -55,8 +57,37 @@ func joinOSD(ctx context.Context, opt OSDOptions) error {
 			return err
 		}
 	}
-	_, err = member.Join(ctx, opt.Dir, token, o, member.Conf{Addr: opt.Addr})
-	return err
+	if o.UUID, err = beginJoin(opt.Dir); err != nil {
+		return err
+	}
+	err = awaitMonitors(ctx, opt.Log, func() error {
+		_, err := member.Join(ctx, opt.Dir, token, o, member.Conf{Addr: opt.Addr})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return endJoin(opt.Dir)
+}
+
+// beginJoin returns the directory's UUID. The monitors may have added the OSD in an interrupted join,
+// and the same UUID then gets the same OSD.
+func beginJoin(dir string) (uuid string, _ error) {
+	path := filepath.Join(dir, member.JoiningFile)
+	saved, err := os.ReadFile(path)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return string(saved), err
+	}
+	uuid = mon.NewFSID()
+	return uuid, durable.Replace(path, []byte(uuid))
+}
+
+// endJoin follows the saving of the UUID in the configuration.
+func endJoin(dir string) error { return os.RemoveAll(filepath.Join(dir, member.JoiningFile)) }
+
+// awaitMonitors repeats a step until a monitor responds. After a power failure, the monitors may start later than the OSD.
+func awaitMonitors(ctx context.Context, log *slog.Logger, step func() error) error {
+	return (&service.Waiter{Log: log}).Retry(ctx, func() error { return service.Unreachable("", step()) })
 }
 
 // diskWeight is the default weight of an OSD: the size of its disk in TiB.
@@ -76,7 +107,11 @@ func (d *osdDaemon) boot(ctx context.Context) (*objstore.Map, error) {
 	}
 	wentBack := d.force.forces()
 	if conf := d.self.Conf; d.opt.Restored { // let the directory pass for the newest one
-		m, err := d.self.Mons.Map(ctx)
+		var m *objstore.Map
+		err := awaitMonitors(ctx, d.opt.Log, func() (err error) {
+			m, err = d.self.Mons.Map(ctx)
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -110,8 +145,7 @@ func directoryIdentity(dir string) (string, error) {
 }
 
 // announce reports another start of this directory. Of two copies, the monitors
-// let only one start. It waits for the monitors, which may start later after a
-// power failure.
+// let only one start.
 func (d *osdDaemon) announce(ctx context.Context, wentBack bool) (m *objstore.Map, err error) {
 	conf := d.self.Conf
 	if conf.Run == "" { // otherwise the last start never learned whether it was counted
@@ -125,9 +159,9 @@ func (d *osdDaemon) announce(ctx context.Context, wentBack bool) (m *objstore.Ma
 	if !d.opt.Restored {
 		d.info.Bookmark = d.bookmark.Value()
 	}
-	err = (&service.Waiter{Log: d.opt.Log}).Retry(ctx, func() (err error) {
+	err = awaitMonitors(ctx, d.opt.Log, func() (err error) {
 		m, err = d.register(ctx)
-		return service.Unreachable("", err) // only the monitors
+		return err
 	})
 	if errors.Is(err, objstore.NotPermitted) { // the monitors have not counted the start
 		err = errors.Join(err, before.Save(d.opt.Dir))

@@ -55,5 +55,13 @@ func stateOf(err error) string {
 	if _, cause, ok := strings.Cut(text, `desc = "`); ok {
 		text = strings.TrimSuffix(strings.TrimPrefix(cause, "transport: "), `"`)
 	}
-	return "fails: " + text
+	return failsWith + text
+}
+
+const failsWith = "fails: "
+
+// isAway reports whether an error of fromWire means an outage, and not, for example, the certificate of another cluster.
+func isAway(err error) bool {
+	_, answered := errors.AsType[*answer](err)
+	return answered || !strings.HasPrefix(stateOf(err), failsWith)
 }

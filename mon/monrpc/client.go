@@ -421,5 +421,8 @@ func Join(ctx context.Context, t pki.Token, o objstore.OSDInfo, peerAddr string)
 			Credentials: &pki.Credentials{CA: r.Ca, Cert: r.Certificate, Key: key},
 		}, nil
 	}
+	if last != nil && isAway(last) {
+		return nil, fmt.Errorf("join: %w: %w", ErrAway, last)
+	}
 	return nil, fmt.Errorf("join: no monitor accepted the request: %w", last)
 }

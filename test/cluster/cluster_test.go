@@ -40,6 +40,8 @@ type daemon struct {
 	name string
 	args []string
 	*harness.Process
+
+	earlierLog int // the length of the log before the last start
 }
 
 type cluster struct {
@@ -178,6 +180,9 @@ func (c *cluster) restart(d *daemon) {
 
 func (c *cluster) launch(d *daemon, by func(*exec.Cmd) *exec.Cmd) {
 	c.t.Helper()
+	if d.Process != nil {
+		d.earlierLog = len(d.Log())
+	}
 	d.Process = harness.Spawn(c.t, by(c.command(d.name, d.args...)), c.path(d.name+".log"))
 }
 
@@ -225,6 +230,9 @@ func (c *cluster) end() {
 	if c.t.Failed() {
 		for _, d := range c.all {
 			c.t.Logf("%s printed at last:\n%s", d.name, c.tail(d))
+			if d.failed() {
+				c.keepLog(d)
+			}
 		}
 	}
 }

@@ -39,10 +39,15 @@ func (d loopDisk) run(program string, args ...string) {
 // fail makes every read and write return EIO. The data stays intact.
 func (d loopDisk) fail() {
 	d.t.Helper()
+	d.shutDown(0)
+}
+
+func (d loopDisk) shutDown(flag int) {
+	d.t.Helper()
 	const shutdown = 0x8004587D // EXT4_IOC_SHUTDOWN
 	f, err := os.Open(d.dir)
 	if err == nil {
-		err = errors.Join(unix.IoctlSetPointerInt(int(f.Fd()), shutdown, 0), f.Close())
+		err = errors.Join(unix.IoctlSetPointerInt(int(f.Fd()), shutdown, flag), f.Close())
 	}
 	if err != nil {
 		d.t.Fatal(err)

@@ -82,6 +82,7 @@ func TestFaults(t *testing.T) {
 		}
 		b.repair = nil
 		b.p.goesOn(b.cluster, "after it was repaired")
+		b.wantNoExit()
 		f.afterRepair()
 	}
 	b.healthy(osds)
@@ -119,6 +120,15 @@ func (c *cluster) disk(daemon string) {
 func (b *broken) later(repair func()) { b.repair = append(b.repair, repair) }
 
 func (b *broken) any(of []*daemon) *daemon { return of[b.r.IntN(len(of))] }
+
+// wantNoExit ends the test if an OSD or a monitor has exited by itself. The cluster's cleanup keeps its log.
+func (b *broken) wantNoExit() {
+	for _, d := range slices.Concat(b.osds, b.mons) {
+		if d.failed() {
+			b.t.Fatalf("%s has ended with %v", d.name, d.Cmd.ProcessState)
+		}
+	}
+}
 
 func (b *broken) killOSD() string { return b.killed(b.any(b.osds)) }
 func (b *broken) killMon() string { return b.killed(b.any(b.mons)) }

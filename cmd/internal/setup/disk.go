@@ -17,7 +17,7 @@ import (
 	"pillarbox/cmd/internal/serviceuser"
 	"pillarbox/internal/host/datadir"
 	"pillarbox/internal/host/mountpoint"
-	"pillarbox/mon/pki"
+	"pillarbox/mon/member"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -123,7 +123,7 @@ func checkReachable(ctx context.Context, path string) error {
 func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		if !slices.Contains([]string{"lost+found", datadir.LockFile, pki.KeyFile, pki.CertFile, pki.CAFile}, e.Name()) {
+		if e.Name() != "lost+found" && e.Name() != datadir.LockFile && !member.IsJoinLeftover(e.Name()) {
 			return fault.Foreign.Errorf("%s is not empty: it has %q; setup deletes nothing, so give it an empty directory", dir, e.Name())
 		}
 	}
