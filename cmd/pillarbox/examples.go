@@ -92,6 +92,7 @@ var examples = map[string][]string{
 	},
 	"pillarbox export": {
 		"pillarbox export /mail/example.org/alice alice.zip",
+		"pillarbox export /mail/example.org example.org.zip",
 		"pillarbox export --at '2026-03-01 14:30' /mail/example.org/alice/Maildir/.Work work.zip",
 	},
 	"pillarbox quota":      {"pillarbox quota get /mail/example.org/alice", "pillarbox quota ls /mail"},

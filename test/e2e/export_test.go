@@ -54,14 +54,56 @@ func TestExportAndImportAgain(t *testing.T) {
 	d.checkLog(t)
 }
 
-func TestExportRefusesDomain(t *testing.T) {
+// The homes of the addresses new@ and cur@ make the domain look like a Maildir.
+func TestExportOfDomain(t *testing.T) {
 	s := newSite(t)
-	for _, user := range []string{"new", "cur", "alice"} {
+	domain, keys, backups := s.mail+"/export.test", s.base+"/export-keys", s.base+"/backups"
+	for _, user := range []string{"new", "cur", "alice", "bob"} {
 		s.account(t, "export.test", user, vmailID)
 	}
-	wantOutput(t, true, "holds accounts", "export", s.mail+"/export.test", s.base+"/all.zip")
-	must(t, 0, "mkdir", "-p", s.mail+"/export.test/cur/Maildir/cur", s.mail+"/export.test/cur/Maildir/new")
-	wantOutput(t, true, "neither a user's home", "export", s.mail+"/export.test", s.base+"/all.zip")
+	for _, user := range []string{"alice", "bob"} {
+		putFiles(t, domain+"/"+user, "Maildir/new/1", "Subject: for "+user+"\n", "Maildir/cur/2:2,S", "Subject: read\n", ".dovecot.sieve", "# of "+user)
+	}
+	ok(t, "adding an alias", os.Symlink("bob", domain+"/robert"))
+	wantAll := func(name string, flags ...string) {
+		t.Helper()
+		file, dir := s.base+"/"+name+".zip", s.base+"/"+name
+		wantOutput(t, false, "exported 4 messages in 2 folders of 4 accounts", append(append([]string{"export"}, flags...), domain, file)...)
+		contents := zipContents(t, file)
+		for path, text := range contents {
+			putFiles(t, dir, path, text)
+		}
+		for _, user := range []string{"alice", "bob"} {
+			if !strings.Contains(contents[user+"/Inbox"], "for "+user) || contents[user+"/Sieve.scripts/dovecot.sieve"] != "# of "+user {
+				t.Errorf("%s lacks the mail or the script of %s:\n%s", name, user, contents["SHA256SUMS"])
+			}
+		}
+		must(t, 0, "sh", "-ec", `cd "$0"; sha256sum --strict -c SHA256SUMS; cd bob; sha256sum --strict -c SHA256SUMS`, dir)
+	}
+	wantAll("now")
+	wantOutput(t, false, "export "+domain+" "+s.base+"/now.zip", "audit", "ls", s.mail)
+
+	mkdir(t, backups, 0, 0o700)
+	must(t, 0, "sync", "-f", domain)
+	harness.Run(t, "key", "create", "--key-file", keys)
+	harness.Run(t, "backup", "--key-file", keys, "--to", backups, s.mail)
+	earlier := []string{"--from", backups, "--key-file", keys}
+	ok(t, "removing an account", os.RemoveAll(domain+"/alice"))
+	wantAll("earlier", earlier...)
+
+	putFiles(t, domain+"/new", "Post/cur/1:2,", "Subject: elsewhere\n")
+	wantOutput(t, true, "no Maildir under a usual name", "export", domain, s.base+"/partial.zip")
+	putFiles(t, domain+"/cur", "mdbox/mailboxes/INBOX/dbox-Mails/dovecot.index.log", "", "mdbox/storage/m.1", "")
+	wantOutput(t, true, "has dbox mail", "export", domain, s.base+"/refused.zip")
+	if exists(s.base + "/refused.zip") {
+		t.Error("a refused export has written a file")
+	}
+
+	ok(t, "removing the domain", os.RemoveAll(domain))
+	wantAll("removed", earlier...)
+	s.account(t, "export.test", "carol", vmailID)
+	wantOutput(t, true, "may belong to another person", append(append([]string{"export"}, earlier...), domain, s.base+"/stranger.zip")...)
+	wantAll("same", append(earlier, "--same-owner")...)
 }
 
 func TestImportKeepsRoomInQuota(t *testing.T) {

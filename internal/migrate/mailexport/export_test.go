@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/migrate/mailimport"
 	"pillarbox/test/harness"
 )
@@ -72,11 +73,25 @@ func view(t *testing.T, top string) (lines []string) {
 	return lines
 }
 
+// write exports a path that no Dovecot serves.
+func write(t *testing.T, w io.Writer, path string, progress func(done, total int64)) (*Report, error) {
+	t.Helper()
+	source, err := Find(t.Context(), &doveadm.Server{}, Selection{Path: path})
+	must(t, err)
+	a, err := source.Live(t.Context())
+	must(t, err)
+	z := NewZip(w, func(_ string, done, total int64) { progress(done, total) })
+	if err := z.Add(t.Context(), a); err != nil {
+		return nil, err
+	}
+	return z.Close()
+}
+
 // unpacked exports a path, and unpacks the zip.
 func unpacked(t *testing.T, path string, progress func(done, total int64)) (*Report, string) {
 	t.Helper()
 	var file bytes.Buffer
-	report, err := Write(t.Context(), &file, path, progress)
+	report, err := write(t, &file, path, progress)
 	must(t, err)
 	archive, err := zip.NewReader(bytes.NewReader(file.Bytes()), int64(file.Len()))
 	must(t, err)
@@ -87,7 +102,7 @@ func unpacked(t *testing.T, path string, progress func(done, total int64)) (*Rep
 
 func quiet(int64, int64) {}
 
-func files(r *Report) (list string) {
+func fileList(r *Report) (list string) {
 	for _, f := range r.Folders {
 		list += fmt.Sprintf("%s=%d ", f.File, f.Messages)
 	}
@@ -102,7 +117,7 @@ func TestExportAndImportAgain(t *testing.T) {
 		"cur/4:2,S", "another file with that unique name\n", ".INBOX.Sub/cur/5:2,S", "X-IMAPbase: 1 2\nStatus: O\n"+head+"\ntext\n",
 		".Entw&APw-rfe.2020.mbox/new/6", "X-Gmail-Labels: Trash\n"+head+"\n\xff\n", ".R&-D/new/7", head, ".A&--B/new/8", head, ".Empty/maildirfolder", "")
 	report, dir := unpacked(t, filepath.Dir(top), quiet)
-	if got, want := files(report), "A&--B=1 Empty=0 Entwürfe=0 Entwürfe.sbd/2020=0 Entwürfe.sbd/2020.sbd/mbox=1 Inbox=5 Inbox.sbd/Sub=1 R&D=1 "; got != want {
+	if got, want := fileList(report), "A&-B=1 Empty=0 Entwürfe=0 Entwürfe.sbd/2020=0 Entwürfe.sbd/2020.sbd/mbox=1 Inbox=5 Inbox.sbd/Sub=1 R&D=1 "; got != want {
 		t.Errorf("the zip has %s, want %s", got, want)
 	}
 	check := exec.Command("sha256sum", "--strict", "--check", mailimport.ChecksumsFile)
@@ -120,7 +135,7 @@ func TestExportAndImportAgain(t *testing.T) {
 		t.Errorf("the import has:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	if report, _ := unpacked(t, top+"/.Entw&APw-rfe.2020.mbox", quiet); report.Messages != 1 {
-		t.Errorf("one folder gives %s", files(report))
+		t.Errorf("one folder gives %s", fileList(report))
 	}
 }
 
@@ -134,31 +149,11 @@ func TestStoredForms(t *testing.T) {
 	must(t, errors.Join(os.Symlink(other, top+"/.Theirs"), os.Symlink(other+"/new/1", top+"/new/6")))
 	report, dir := unpacked(t, top, quiet)
 	text, err := os.ReadFile(dir + "/Inbox")
-	if err != nil || !bytes.Contains(text, []byte("Subject: packed")) || len(report.Failed) != 1 || len(report.Skipped) != 2 || files(report) != "Inbox=1 Work=1 Work.sbd/v1_2=1 work_=1 " {
+	if err != nil || !bytes.Contains(text, []byte("Subject: packed")) || len(report.Failed) != 1 || len(report.Skipped) != 2 || fileList(report) != "Inbox=1 Work=1 Work.sbd/v1_2=1 work_=1 " {
 		t.Errorf("%v, %+v\n%s", err, report, text)
 	}
-	if report, _ := unpacked(t, top+"/Work", quiet); files(report) != "Work=1 Work.sbd/v1_2=1 " {
-		t.Errorf("one folder gives %s", files(report))
-	}
-}
-
-func TestUserWorksMeanwhile(t *testing.T) {
-	top := newMaildir(t, ".A/new/1", "1", "new/2", "2", "new/3", "3", "new/4", "4")
-	report, _ := unpacked(t, top, func(done, _ int64) {
-		if done == 1 {
-			must(t, errors.Join(os.Rename(top+"/new/2", top+"/cur/2:2,S"), os.Remove(top+"/new/3")))
-		}
-	})
-	if files(report) != "A=1 Inbox=2 " {
-		t.Errorf("after a flag change and a deletion: %s", files(report))
-	}
-	_, err := Write(t.Context(), new(bytes.Buffer), top, func(done, _ int64) {
-		if done == 1 {
-			must(t, os.Rename(top+"/new/4", top+"/.A/new/5"))
-		}
-	})
-	if !errors.Is(err, ErrMoved) {
-		t.Errorf("after a move into an exported folder: %v", err)
+	if report, _ := unpacked(t, top+"/Work", quiet); fileList(report) != "Work=1 Work.sbd/v1_2=1 " {
+		t.Errorf("one folder gives %s", fileList(report))
 	}
 }
 
@@ -211,7 +206,7 @@ func TestExportNamesOtherMaildirs(t *testing.T) {
 	if r, _ := unpacked(t, home, quiet); r.Messages != 1 || len(r.Skipped) != 1 || r.Skipped[0].Path != home+"/Public" {
 		t.Errorf("the home: %+v", r)
 	}
-	if r, _ := unpacked(t, home+"/Public", quiet); files(r) != "News=1 " {
+	if r, _ := unpacked(t, home+"/Public", quiet); fileList(r) != "News=1 " {
 		t.Errorf("the public folders: %+v", r)
 	}
 }

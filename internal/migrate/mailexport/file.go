@@ -4,12 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/host/mountpoint"
+	"pillarbox/internal/mailserver/doveadm"
 )
 
 // ToFile calls write with a new file and a directory for temporary files, both beside path. Only the caller
@@ -54,6 +58,22 @@ func createUnnamed(dir string) (f *os.File, publish func(path string) error, err
 	return f, func(path string) error {
 		return os.NewSyscallError("link "+path, unix.Linkat(unix.AT_FDCWD, fmt.Sprint("/proc/self/fd/", f.Fd()), unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW))
 	}, nil
+}
+
+// withDirForDovecot calls fn with a private directory in $TMPDIR, because Dovecot may be unable to reach one beside the zip.
+// A killed process does not leave it behind.
+func withDirForDovecot(log *slog.Logger, fn func(dir string) error) error {
+	return doveadm.WithTempDir(log, func(dir string, _ *os.File) error {
+		stop, err := removeAfterExit(dir)
+		if err != nil {
+			return fmt.Errorf("start the process that removes %s after a kill: %w", dir, err)
+		}
+		resolved, err := mountpoint.Resolve(dir)
+		if err == nil {
+			err = fn(resolved)
+		}
+		return errors.Join(err, stop())
+	})
 }
 
 // removeAfterExit starts a process that removes a directory when this process ends, or calls stop.

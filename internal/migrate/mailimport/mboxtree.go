@@ -142,6 +142,7 @@ func (w *walker) convert(dir *entry, entries []fs.DirEntry) error {
 	}
 	t.doubtful = t.doubtful || account && !explicit && t.homes > 1
 	w.findInbox(t)
+	w.nameExported(t.folders)
 	nested := slices.ContainsFunc(t.folders, func(f folder) bool { return len(f.levels) > 1 })
 	switch {
 	case len(t.folders) == 0:

@@ -79,7 +79,7 @@ func isClutter(name string) bool {
 
 // isMboxIndex recognizes what Dovecot, Thunderbird, Apple Mail, Evolution and an export keep beside an mbox.
 func isMboxIndex(name string) bool {
-	return slices.Contains([]string{maildir.MboxIndexes, "table_of_contents", "Info.plist", ChecksumsFile}, name) ||
+	return slices.Contains([]string{maildir.MboxIndexes, "table_of_contents", "Info.plist", ChecksumsFile, ManifestFile, ScriptsDir}, name) ||
 		slices.Contains([]string{".msf", ".mozmsgs", ".cmeta"}, filepath.Ext(name)) || strings.Contains(name, ".ibex.index")
 }
 
