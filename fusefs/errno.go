@@ -90,7 +90,7 @@ func (r *raw) status(op op, in *fuse.InHeader, err error) fuse.Status {
 		}
 	}
 	rule := outageRules[op]
-	if k == objstore.Unavailable && !rule.sparesSession && r.shared { // a single node can always read its indexes
+	if rule.endsSession(k) && r.shared { // a single node can always read its indexes
 		r.guard.EndSession(in.Pid, volumeOf(in))
 	}
 	temporary := outage || keyMissing && rule.awaitsKey

@@ -1,6 +1,10 @@
 package fusefs
 
-import "syscall"
+import (
+	"syscall"
+
+	"pillarbox/objstore"
+)
 
 // outageRule says how a kind of request reports an outage, a fence or a lost change.
 type outageRule struct {
@@ -14,6 +18,12 @@ type outageRule struct {
 }
 
 func (r outageRule) defersMail() bool { return r.errno == syscall.EAGAIN || r.errno == syscall.ESTALE }
+
+// endsSession reports whether a failure may end a Dovecot session. A request that has waited for uncommitted
+// changes is Fenced if the outage outlasts their lease. That fails the refresh of a folder too.
+func (r outageRule) endsSession(k objstore.Kind) bool {
+	return (k == objstore.Unavailable || k == objstore.Fenced) && !r.sparesSession
+}
 
 // outageRules has a row for each kind of request. Postfix bounces a message at EIO, and defers it at
 // EAGAIN or ESTALE. It judges by the last errno, so every request of a delivery counts, including
