@@ -21,6 +21,8 @@ import (
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/migrate/mailimport"
+	"pillarbox/internal/ops/adminapi"
+	"pillarbox/internal/ops/audit"
 )
 
 // exitMismatch is import's own: the copy is not what the source is.
@@ -32,8 +34,8 @@ func importCommand() *cli.Command {
 		Usage:     "import Maildirs, mbox files and .eml files",
 		ArgsUsage: "SRC DST",
 		Description: "Copies SRC into the directory DST, then verifies the copy. SRC is a Maildir, an mbox file, an .eml file, or a directory tree " +
-			"that contains them, such as an export of Outlook, Gmail or Thunderbird. If DST is in one user's account, the command checks that " +
-			"Dovecot will show the mail, and then has Dovecot read it. Messages that the user already has are not copied. To resume an interrupted import, run the same command again.\n\nExit codes: 0 success, 1 " +
+			"that contains them, such as an export of Outlook, Gmail or Thunderbird. If DST is in one user's account, the command asks " +
+			"Dovecot how it stores mail. It writes a plain Maildir itself, gives the mail to doveadm for any other format, and then has Dovecot read it. Messages that the user already has are not copied. To resume an interrupted import, run the same command again.\n\nExit codes: 0 success, 1 " +
 			"failure, 2 usage error, 3 verification found differences.",
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "workers", Value: 8, Usage: "copy `N` files in parallel"},
@@ -44,7 +46,7 @@ func importCommand() *cli.Command {
 			&cli.BoolFlag{Name: "verify-all", Usage: "also compare the unchanged files that an earlier run has verified"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "show the formats, folders and message counts, and change nothing; exit with 1 if the import would be refused"},
 			&cli.BoolFlag{Name: "force", Usage: "import although several users may end up in one account or one Maildir, the mail would be invisible or fill a quota, or a symbolic link leads out of a user's mail"},
-			&cli.StringFlag{Name: "dovecot-conf", Usage: "configuration `FILE` for doveadm, which confirms that the user can read the mail"},
+			&cli.StringFlag{Name: "dovecot-conf", Usage: "configuration `FILE` for doveadm, which describes the user's mailbox and confirms the mail"},
 			&cli.StringFlag{Name: "state", Usage: "the journal `FILE` (default: one for SRC and DST in $XDG_STATE_HOME/pillarbox or ~/.local/state/pillarbox)"},
 			&cli.StringFlag{Name: "format", Value: "text", Usage: "output `FORMAT`: text or json"},
 		},
@@ -67,7 +69,7 @@ func runImport(c *cli.Context, args []string) error {
 	if err := o.Validate(); err != nil {
 		return usageError("import: %w", err)
 	}
-	if mountpoint.RequireMounted(o.Dst) != nil && mountpoint.RequireMounted(filepath.Dir(o.Dst)) != nil {
+	if !isOnMount(o.Dst) {
 		fmt.Fprintf(c.App.ErrWriter, "note: %s is not on a Pillarbox mount; the mail will not be stored in Pillarbox\n", terminal.Quote(o.Dst))
 	} else if store, err := admin.ImportTarget(c.Context, o.Dst); err != nil {
 		fmt.Fprintf(c.App.ErrWriter, "note: cannot check the store's depth: %s\n", terminal.Escape(err.Error()))
@@ -82,15 +84,35 @@ func runImport(c *cli.Context, args []string) error {
 	ctx, stop := signal.NotifyContext(c.Context, os.Interrupt, unix.SIGTERM, unix.SIGHUP)
 	defer stop()
 	bar := newBar("import")
-	o.Progress = bar.show
+	o.Progress, o.Waiting, o.Log = bar.show, warnOfLock(c), warningLog(c)
 	rep, err := mailimport.Run(ctx, o)
 	bar.close()
+	if !o.DryRun {
+		adminapi.Record(ctx, adminapi.MountOf(o.Dst), err, audit.Import, importWords(c, &o)...)
+	}
 	if rep != nil && (err == nil || errors.Is(err, mailimport.ErrWouldRefuse) || format == "json" || rep.Copied+rep.Present+rep.Failed+rep.Mismatches > 0) {
 		if e := printImport(c.App.Writer, format, rep, &o); e != nil {
 			return errors.Join(err, e)
 		}
 	}
 	return importVerdict(ctx, err, rep)
+}
+
+// isOnMount takes a path that need not exist.
+func isOnMount(path string) bool {
+	_, err := mountpoint.Of(path)
+	return err == nil || mountpoint.RequireMounted(path) == nil || mountpoint.RequireMounted(filepath.Dir(path)) == nil
+}
+
+// importWords describes an import for the audit log.
+func importWords(c *cli.Context, o *mailimport.Options) []string {
+	words := []string{o.Src, o.Dst}
+	for _, flag := range []string{"delete", "force", "no-convert"} {
+		if c.Bool(flag) {
+			words = append(words, "--"+flag)
+		}
+	}
+	return words
 }
 
 func importVerdict(ctx context.Context, err error, rep *mailimport.Report) error {
@@ -119,6 +141,9 @@ func printImport(w io.Writer, format string, rep *mailimport.Report, o *mailimpo
 		plural.Count(rep.Directories, "directory", "directories"), plural.Count(rep.Files, "file", "files"), plural.Count(rep.HardLinks, "hard link", "hard links"), plural.Count(rep.Symlinks, "symlink", "symlinks"), plural.Count(rep.Messages, "message", "messages"), plural.Count(rep.Mboxes, "mbox file", "mbox files"), humanize.IBytes(uint64(rep.Bytes)))
 	if rep.EmlFiles > 0 {
 		line("found: %s", plural.Count(rep.EmlFiles, "message in an .eml file", "messages in .eml files"))
+	}
+	if rep.ThroughDoveadm != "" {
+		line("through doveadm, because Dovecot has the setting %s", terminal.Escape(rep.ThroughDoveadm))
 	}
 	if rep.Twins > 0 {
 		line("in the destination under other names, and not copied: %s", plural.Count(rep.Twins, "message", "messages"))

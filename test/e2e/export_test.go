@@ -140,7 +140,7 @@ func TestImportRefusesFolderBehindNamespace(t *testing.T) {
 	u := newLayoutUser(t, s, "namespace inbox {\ninbox = yes\nseparator = /\n}\nnamespace public {\ntype = public\nseparator = /\nprefix = Public/\nlocation = maildir:~/Public\n}")
 	src := putFiles(t, s.base+"/pst", "Personal/Inbox/mbox", exportedMessage("", "one"), "Personal/Public/News/mbox", exportedMessage("", "two"))
 	args := []string{"import", "--dovecot-conf", u.conf, "--state", src + ".journal", src, u.home + "/Maildir"}
-	wantOutput(t, true, "has a namespace of that name", args...)
+	wantOutput(t, true, "belongs to another of Dovecot's namespaces", args...)
 	ok(t, "renaming", os.Rename(src+"/Personal/Public", src+"/Personal/Own"))
 	wantOutput(t, false, "shown by Dovecot: 2, not shown: 0", args...)
 }

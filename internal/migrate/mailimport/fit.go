@@ -1,7 +1,6 @@
 package mailimport
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -232,9 +231,7 @@ func HasMaildirParts(dir string) bool {
 // CheckSpace fails if the filesystem of a directory, which need not exist yet, has too little free space.
 func CheckSpace(dir string, need int64) error {
 	var st unix.Statfs_t
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		dir = filepath.Dir(dir)
-	}
+	dir = nearestExisting(dir)
 	if err := unix.Statfs(dir, &st); err != nil {
 		return at("free space of", dir, err)
 	}

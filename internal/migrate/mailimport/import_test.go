@@ -234,7 +234,7 @@ func TestLostHardLink(t *testing.T) {
 	must(t, os.Chown(p, int(st.Uid), int(st.Gid)))
 	must(t, unix.UtimesNano(p, []unix.Timespec{st.Atim, st.Mtim}))
 
-	j, err := readJournal(o.State, o.Src, o.Dst)
+	j, err := readJournal(o.State, o.Src, o.Dst, o.Dst)
 	must(t, err)
 	r := &run{opt: o, j: j}
 	must(t, r.verify(context.Background()))

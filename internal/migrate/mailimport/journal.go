@@ -24,6 +24,7 @@ import (
 //	F "PATH" SIZE MTIME STAMP         a file, message, symlink or hard link is in place
 //	X "PATH" SIZE MTIME STAMP         as F, a hard link that had to become a copy
 //	B "PATH" SIZE MTIME CRC32C        an mbox with these contents goes to the Maildir PATH
+//	D "KEY" SIZE 0 0                  doveadm has imported a message; see letter.key
 //	R "NAME" 0 0 0                    the destination refused an extended attribute NAME
 //	H "" COUNT 0 NONCE                the destination has this bookmark; see history.go
 //	S                                 all above is on stable storage, names too
@@ -64,6 +65,7 @@ type journal struct {
 	known    map[pathKey]record
 	messages map[pathKey]copies // by messageKey
 	resumed  bool
+	anchor   string   // the directory that has the bookmark
 	history  *history // nil unless root imports into a Pillarbox mount
 
 	mu     sync.Mutex // held while syncing, so that a line S covers all above it
@@ -77,8 +79,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // readJournal opens the journal at path, and locks it. If there is none, it returns an empty one,
 // which creates no file before begin.
-func readJournal(path, src, dst string) (*journal, error) {
-	j := &journal{known: map[pathKey]record{}, messages: map[pathKey]copies{}, dirs: map[string]bool{}}
+func readJournal(path, src, dst, anchor string) (*journal, error) {
+	j := &journal{anchor: anchor, known: map[pathKey]record{}, messages: map[pathKey]copies{}, dirs: map[string]bool{}}
 	if unix.Access(path, unix.F_OK) != nil {
 		return j, nil
 	}
@@ -112,7 +114,7 @@ func (j *journal) open(path, src, dst string) (err error) {
 	if err := j.load(path, head); err != nil {
 		return err
 	}
-	if err := j.checkHistory(path, src, dst); err != nil || j.resumed {
+	if err := j.checkHistory(path, src, j.anchor); err != nil || j.resumed {
 		return err
 	}
 	if err := j.write(head); err != nil {
@@ -207,7 +209,7 @@ func unseal(line string) (string, bool) {
 func parseRecord(payload string) (string, record, error) {
 	r := record{kind: payload[0]}
 	bad := fmt.Errorf("record %q is not understood", payload)
-	if len(payload) < 2 || !strings.ContainsRune("FXBRH", rune(r.kind)) {
+	if len(payload) < 2 || !strings.ContainsRune("FXBDRH", rune(r.kind)) {
 		return "", r, bad
 	}
 	quoted, err := strconv.QuotedPrefix(payload[2:])
@@ -237,7 +239,7 @@ func (j *journal) eachEarlier(fn func(path string, r record) error) error {
 			continue
 		}
 		path, r, err := parseRecord(payload)
-		if err == nil && r.kind != 'R' && r.kind != 'H' && j.known[keyOf(keyPrefix(r.kind)+path)].line == n {
+		if err == nil && strings.ContainsRune("FXB", rune(r.kind)) && j.known[keyOf(keyPrefix(r.kind)+path)].line == n {
 			err = fn(path, r)
 		}
 		if err != nil {
@@ -277,6 +279,14 @@ func (j *journal) message(slot string) (mtime int64, known bool) {
 func (j *journal) mbox(path string) (record, bool) {
 	r, ok := j.known[keyOf(keyPrefix('B')+path)]
 	return r, ok
+}
+
+const deliveredKind = 'D'
+
+// delivered reports whether an earlier run has given Dovecot a letter.
+func (j *journal) delivered(key string) bool {
+	_, ok := j.known[keyOf(keyPrefix(deliveredKind)+key)]
+	return ok
 }
 
 // refused says whether an earlier run could not set an extended attribute.

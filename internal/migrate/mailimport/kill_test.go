@@ -148,7 +148,7 @@ func TestJournalDamage(t *testing.T) {
 	if _, err := Run(context.Background(), other); err == nil || !strings.Contains(err.Error(), "not the journal of this import") {
 		t.Errorf("%v", err)
 	}
-	j, err := readJournal(o.State, o.Src, o.Dst)
+	j, err := readJournal(o.State, o.Src, o.Dst, o.Dst)
 	must(t, err)
 	if _, err := Run(context.Background(), o); err == nil || !strings.Contains(err.Error(), "another import running") {
 		t.Errorf("%v", err)

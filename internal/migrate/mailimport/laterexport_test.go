@@ -104,11 +104,12 @@ func TestOnlyMailEntersAMailbox(t *testing.T) {
 		wantText(t, "folders", folders(t, o.Dst), ".=1")
 	}
 	wantRefused(t, intoMaildir(t, "takeout.zip", "PK\x03\x04"), "unpack or convert the export first")
+	wantRefused(t, intoMaildir(t, "Inbox", mbox("x"), "Work", "\x00\x00"+"damaged\n"+mbox("y"), "Work.msf", "x"), "named like a mail folder")
 }
 
 func TestThunderbirdsFilePerMessage(t *testing.T) {
 	read, starred := "X-Mozilla-Status: 0001\n"+mail("x"), "X-Mozilla-Status: 0004\n"+mail("y")
-	files := []string{"Inbox/cur/1700000000123456.eml", read, "Inbox/tmp/", "", "Inbox.msf", "x", "Inbox.sbd/Work/cur/1700000000654321", "From - \n" + starred,
+	files := []string{"Inbox/cur/1700000000123456.eml", read, "Inbox/cur/1700000000123457.eml", "", "Inbox/tmp/", "", "Inbox.msf", "x", "Inbox.sbd/Work/cur/1700000000654321", "From - \n" + starred,
 		"Trash/cur/", "", "Trash/tmp/", ""}
 	for _, o := range []Options{intoMaildir(t, files...), source(t, files...)} {
 		for range 2 {

@@ -14,10 +14,10 @@ import (
 	"pillarbox/internal/mailrestore/onmount"
 )
 
-// target returns the destination as restores see it. It begins one level up, because the destination may not exist yet.
+// target returns the destination as restores see it. It begins further up, because the destination may not exist yet.
 func (r *run) target() (*onmount.Target, error) {
 	if r.to == nil {
-		to, err := onmount.Open(filepath.Dir(r.opt.Dst))
+		to, err := onmount.Open(nearestExisting(filepath.Dir(r.opt.Dst)))
 		if err != nil {
 			return nil, err
 		}

@@ -32,19 +32,22 @@ type owner struct{ uid, gid uint32 }
 type mailbox struct {
 	account string // on a store
 	top     string // the Maildir that has the inbox, if it is known
-	nests   bool   // its folders are plain subdirectories
+	way     way
 	special specialFolders
 	owner   *owner // of the copies; nil keeps the source's owners
 
 	user   *doveadm.User // nil if Dovecot does not know the account
-	absent error         // why
 	quotas doveadm.Quotas
 
-	folders map[string]*plannedFolder // by path
-	hasUIDs bool                      // the source brings a mail server's UID lists
-	files   []string                  // the imported messages; under run.mu
+	folders     map[string]*plannedFolder // by path
+	fromMaildir bool                      // the source is itself a Maildir
+	hasDbox     bool                      // it has mail in sdbox or mdbox
+	hasUIDs     bool                      // the source brings a mail server's UID lists
+	files       []string                  // the imported messages; under run.mu
 
-	aboveAccounts string // see checkInAccount
+	// See checkInAccount.
+	aboveAccounts string
+	converting    map[string]bool
 }
 
 type plannedFolder struct {
@@ -55,19 +58,29 @@ type plannedFolder struct {
 // findMailbox finds out whose mail the destination is.
 func (r *run) findMailbox(ctx context.Context) (err error) {
 	o, box := &r.opt, &r.box
-	if o.NoConvert || r.only != "" {
-		return nil
-	}
-	if box.account = o.Store.AccountOf(filepath.Join(o.Dst, "cur")); box.account != "" && o.Dovecot != nil {
-		if err := o.Dovecot.CheckConf(ctx); err != nil {
+	box.converting = map[string]bool{}
+	if !o.NoConvert && r.only == "" {
+		if err := r.findUser(ctx); err != nil {
 			return err
 		}
-		box.user, box.absent = o.Dovecot.User(ctx, box.account)
+	}
+	if len(missingParents(o.Dst)) > 0 {
+		box.owner, err = r.ownerOfNewHome(ctx)
+	}
+	return err
+}
+
+func (r *run) findUser(ctx context.Context) error {
+	o, box := &r.opt, &r.box
+	box.account, box.fromMaildir = o.Store.AccountOf(filepath.Join(o.Dst, "cur")), HasMaildirParts(o.Src)
+	if box.account != "" && o.Dovecot != nil {
+		if err := r.askDovecot(ctx); err != nil {
+			return err
+		}
 	}
 	switch parent := filepath.Dir(o.Dst); {
 	case box.user != nil:
-		box.top, box.nests = box.user.NestsFolders(ctx)
-	case HasMaildirParts(o.Src) || isDbox(o.Src): // its layout is that of the site
+	case box.fromMaildir || isDbox(o.Src): // its layout is that of the site
 	case isMaildirName(o.Dst):
 		box.top = o.Dst
 	case filepath.Base(o.Dst)[0] == '.' && HasMaildirParts(parent):
@@ -78,12 +91,12 @@ func (r *run) findMailbox(ctx context.Context) (err error) {
 	if box.account != "" || box.top != "" {
 		box.folders = map[string]*plannedFolder{}
 	}
-	box.owner = box.findOwner(ctx, o.Dst)
+	box.owner = box.findOwner(o.Dst)
 	return nil
 }
 
 // findOwner returns the user who must be able to read the mail, or nil.
-func (b *mailbox) findOwner(ctx context.Context, dst string) *owner {
+func (b *mailbox) findOwner(dst string) *owner {
 	var found *owner
 	dirs := []string{dst, b.top}
 	if isMaildirName(b.top) {
@@ -95,17 +108,11 @@ func (b *mailbox) findOwner(ctx context.Context, dst string) *owner {
 			found = &owner{st.Uid, st.Gid}
 		}
 	}
-	if b.user == nil {
-		return found
-	}
-	if uid, err := b.user.SystemUser(ctx); err == nil && (found == nil || found.uid != uid) { // the confirmation reports a Dovecot that fails
-		return &owner{uid, keepGroup}
+	if b.user != nil && (found == nil || found.uid != b.user.UID) {
+		return &owner{b.user.UID, b.user.GID}
 	}
 	return found
 }
-
-// keepGroup leaves a copy in the group of its source.
-const keepGroup = ^uint32(0)
 
 // give makes an entry the owner's. The receiver may be nil.
 func (o *owner) give(e *entry) {
@@ -113,9 +120,7 @@ func (o *owner) give(e *entry) {
 		return
 	}
 	e.givenBy = new(e.st.Uid)
-	if e.st.Uid = o.uid; o.gid != keepGroup {
-		e.st.Gid = o.gid
-	}
+	e.st.Uid, e.st.Gid = o.uid, o.gid
 	if e.st.Mode&unix.S_IFMT != unix.S_IFLNK { // the group's rights were meant for the former owner's group
 		e.st.Mode, e.confined = e.st.Mode&^(0o077|unix.S_ISUID|unix.S_ISGID), true
 	}
@@ -139,7 +144,7 @@ func (b *mailbox) planCopy(path string) {
 	if folder := folderOfMessage(path); folder != "" {
 		b.plan(folder, 1, false)
 	} else if name == maildir.UIDListFile || name == maildir.CourierUIDList || maildir.IsDboxFile(path) {
-		b.hasUIDs = true
+		b.hasUIDs, b.hasDbox = true, b.hasDbox || maildir.IsDboxFile(path)
 	}
 }
 
@@ -151,53 +156,55 @@ func folderOfMessage(path string) string {
 	return ""
 }
 
-// shows reports whether a folder is where the mail server looks.
+// shows reports whether a directory is a folder of the Maildir++.
 func (b *mailbox) shows(dir string) bool {
-	if b.nests {
-		return within(b.top, dir) && !strings.Contains(dir[len(b.top):], "/.")
-	}
 	return dir == b.top || filepath.Dir(dir) == b.top && filepath.Base(dir)[0] == '.'
 }
 
-// checkMailbox adds an obstacle if the user would not see the mail.
+const dboxAdvice = "it is in another storage format than the user's mailbox; write it to a zip with pillarbox export on its own server, unzip that, and import the result"
+
+// checkMailbox adds an obstacle if the user would not see the files.
 func (r *run) checkMailbox(ctx context.Context) {
 	box := &r.box
 	if box.aboveAccounts != "" {
 		r.note(Notice{Kind: Warning, Path: box.aboveAccounts, Obstacle: true,
 			Reason: "it lies above the accounts, so no user would see mail there; give a user's Maildir as the destination"})
 	}
+	r.checkOtherAccounts(ctx)
+	r.checkHiddenFolders()
+	if box.user == nil || box.way != asFiles {
+		return
+	}
+	r.checkFolderNames()
+	if box.hasDbox && len(box.folders) == 0 {
+		r.note(Notice{Kind: Warning, Path: r.opt.Src, Obstacle: true, Reason: dboxAdvice})
+	}
+}
+
+func (r *run) checkHiddenFolders() {
+	box := &r.box
 	var hidden []string
 	var converted bool
-	var locations []doveadm.Location
 	for _, dir := range slices.Sorted(maps.Keys(box.folders)) {
 		f := box.folders[dir]
-		locations = append(locations, doveadm.Location{Path: dir}, doveadm.Location{Path: filepath.Dir(dir)})
-		if f.hidden = box.top != "" && !box.shows(dir); f.hidden {
+		f.hidden = box.top != "" && !box.shows(dir) || box.way == asAccountCopy && f.converted
+		if f.hidden {
 			hidden, converted = append(hidden, dir), converted || f.converted
 		}
 	}
-	if len(hidden) > 0 {
-		advice := "import one user's mail into " + box.top + " with --mbox account"
-		if box.nests {
-			advice = "Dovecot uses LAYOUT=fs there, so import into another directory, and add that with 'doveadm import'"
-		} else if !converted {
-			advice = "import the Maildir itself into " + box.top
-		}
-		r.note(Notice{Kind: Warning, Path: hidden[0], Obstacle: converted || len(hidden) == len(box.folders),
-			Reason: fmt.Sprintf("the mail server would not show the mail of %s, such as this one; %s", plural.Count(len(hidden), "folder", "folders"), advice)})
-	}
-	if box.user == nil || len(box.folders) == 0 {
+	if len(hidden) == 0 {
 		return
 	}
-	r.checkNamespaces(ctx)
-	if box.top == "" && !box.hasUIDs {
-		if err := box.user.CheckLayout(ctx, locations); err != nil {
-			r.note(Notice{Kind: Warning, Path: r.opt.Dst, Obstacle: true, Reason: err.Error() + "; import into another directory, and add that with 'doveadm import'"})
-		}
+	top := box.top
+	if box.user != nil {
+		top = box.user.Root
 	}
-	if !box.hasUIDs { // see confirm
-		box.quotas, _ = box.user.Quotas(ctx) // the confirmation reports a Dovecot that fails
+	advice := "import the Maildir itself into " + top
+	if converted {
+		advice = "import one user's mail into " + top + " with --mbox account"
 	}
+	r.note(Notice{Kind: Warning, Path: hidden[0], Obstacle: converted || len(hidden) == len(box.folders),
+		Reason: fmt.Sprintf("the mail server would not show the mail of %s, such as this one; %s", plural.Count(len(hidden), "folder", "folders"), advice)})
 }
 
 // noteMessage remembers a file for the confirmation, if it is a message that the user should see.
@@ -238,8 +245,10 @@ func (r *run) confirm(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if r.rep.Confirmed = int64(v.Confirmed); v.Note != "" {
-		r.rep.Unconfirmed = unconfirmed + cmp.Or(box.absent, errors.New("some folders are not those of the account's Dovecot user")).Error()
+	r.rep.Confirmed = int64(v.Confirmed)
+	if v.Note != "" {
+		_, why := r.opt.Dovecot.User(ctx, box.account)
+		r.rep.Unconfirmed = unconfirmed + cmp.Or(why, errors.New("some folders are not those of the account's Dovecot user")).Error()
 	}
 	for _, path := range slices.Sorted(maps.Keys(v.Failed)) {
 		r.rep.Hidden++

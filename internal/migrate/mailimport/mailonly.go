@@ -52,12 +52,8 @@ func (w *walker) leaveOut(e *entry) {
 // survey gives a directory without any mail one notice, instead of one for each file.
 func (w *walker) survey(e *entry) (found leftOut) {
 	if e.st.Mode&unix.S_IFMT != unix.S_IFDIR {
-		stray := e.st.Mode&unix.S_IFMT == unix.S_IFREG && isStrayMail(e)
-		reason := whyUnconverted(e)
-		if reason == "" || reason == notMbox {
-			reason = "not mail"
-		}
-		return leftOut{[]Notice{{Kind: Skipped, Path: e.src, Reason: reason, Obstacle: stray}}, 1, e.st.Size, stray}
+		n := skippedFile(e)
+		return leftOut{[]Notice{n}, 1, e.st.Size, n.Obstacle}
 	}
 	list, err := uncached.ReadDir(e.src)
 	if err != nil {
@@ -82,6 +78,22 @@ func (w *walker) survey(e *entry) (found leftOut) {
 		found.notices = []Notice{{Kind: Skipped, Path: e.src, Reason: reason}}
 	}
 	return found
+}
+
+// skippedFile is an obstacle if the user would miss mail.
+func skippedFile(e *entry) Notice {
+	n := Notice{Kind: Skipped, Path: e.src, Reason: whyUnconverted(e)}
+	name := filepath.Base(e.src)
+	isFolder := isInbox(name) || name == "mbox" || mboxName(name) != uncompressedName(name) || unix.Access(e.src+".msf", unix.F_OK) == nil
+	switch {
+	case e.st.Mode&unix.S_IFMT == unix.S_IFREG && isStrayMail(e):
+		n.Obstacle = true
+	case n.Reason == notMbox && isFolder:
+		n.Reason, n.Obstacle = `it is named like a mail folder, but does not begin with a line "From "; repair its start`, true
+	case n.Reason == notMbox || n.Reason == "":
+		n.Reason = "not mail"
+	}
+	return n
 }
 
 // otherProducts returns the names of the directories that a Takeout has beside its mail. Their files, such

@@ -4,13 +4,14 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailserver/doveadm"
 )
 
@@ -44,7 +45,9 @@ type Options struct {
 	Store     Store        // that holds Dst
 	Warn      func(Notice) // if set, receives the Store.Misfits before the copy begins, instead of the report
 
-	Dovecot *doveadm.Server // if set, checks and confirms an import into one account of Store
+	Dovecot *doveadm.Server      // if set, decides how mail gets into one account of Store, and confirms it
+	Waiting func(account string) // if set, hears that another import or a restore has locked the account
+	Log     *slog.Logger
 
 	// Progress, if set, hears how many bytes of a stage are done. Called from
 	// several goroutines, one at a time.
@@ -53,7 +56,7 @@ type Options struct {
 
 // Defaults copy src to dst.
 func Defaults(src, dst string) Options {
-	return Options{Src: src, Dst: dst, Workers: 8, Mbox: Folders}
+	return Options{Src: src, Dst: dst, Workers: 8, Mbox: Folders, Log: slog.Default()}
 }
 
 // Validate says what is wrong with the options, and makes the paths absolute.
@@ -73,18 +76,12 @@ func (o *Options) Validate() error {
 	if st, err := os.Stat(src); o.NoConvert && err == nil && !st.IsDir() {
 		return fmt.Errorf("source %s is not a directory, which --no-convert needs", src)
 	}
-	dst, err := resolved(o.Dst)
-	if errors.Is(err, fs.ErrNotExist) {
-		var parent string
-		if parent, err = resolved(filepath.Dir(filepath.Clean(o.Dst))); err == nil {
-			dst = filepath.Join(parent, filepath.Base(o.Dst))
-		} else if errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("the directory %[1]q does not exist; if it is the home of a new user, create it for the user of the mail server, "+
-				"as with: install -d -m 700 -o vmail -g vmail %[1]q", filepath.Dir(filepath.Clean(o.Dst)))
-		}
-	}
+	dst, err := mountpoint.Resolve(o.Dst)
 	if err != nil {
 		return fmt.Errorf("destination: %w", err)
+	}
+	if _, err := mountpoint.Of(dst); err != nil && len(missingParents(dst)) > 0 {
+		return missingHomeError(dst, "is not on a Pillarbox mount")
 	}
 	if st, err := os.Stat(dst); err == nil && !st.IsDir() {
 		return fmt.Errorf("destination %s is not a directory", dst)
@@ -165,6 +162,8 @@ type Report struct {
 	Hidden      int64  `json:"hidden"`                // messages that it does not show
 	Unconfirmed string `json:"unconfirmed,omitempty"` // why it was not asked
 
+	ThroughDoveadm string `json:"through_doveadm,omitempty"` // the setting of Dovecot that rules out a copy of files
+
 	Renamed   int64     `json:"renamed"` // Maildir messages whose colon was restored
 	Extra     int64     `json:"extra"`   // imported earlier and no longer in the source
 	Deleted   int64     `json:"deleted"` // the same, with Options.Delete
@@ -180,6 +179,9 @@ var ErrMismatch = errors.New("the copy differs from the source")
 
 // ErrFailed says that something could not be copied.
 var ErrFailed = errors.New("not everything was copied")
+
+// ErrUnreadable says that an import through doveadm has not begun, for the reasons in the report's Errors.
+var ErrUnreadable = errors.New("a part of the source cannot be read")
 
 // ErrWouldRefuse says that a dry run is complete, and has found an obstacle or too little space.
 var ErrWouldRefuse = errors.New("the import would be refused")

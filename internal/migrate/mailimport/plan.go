@@ -83,6 +83,9 @@ func (r *run) scanMbox(ctx context.Context, e *entry, fail func(error)) error {
 
 func (r *run) planFolder(ctx context.Context, rel string) *folderPlan {
 	var p folderPlan
+	if r.box.way == throughDoveadm {
+		return &p
+	}
 	if to, err := r.target(); err == nil { // the copy reports errors
 		p.keywords, _ = mailmerge.ReadKeywords(ctx, to, r.dst(rel))
 	}
@@ -98,6 +101,9 @@ func (r *run) planMessage(ctx context.Context, e *entry, seg *segment, p *source
 	for i, rel := range e.foldersOf(seg) {
 		if p.folders[rel] == nil {
 			p.folders[rel] = r.planFolder(ctx, rel)
+		}
+		if r.box.way == throughDoveadm { // each batch has its own letters
+			p.folders[rel].keywords = maildir.Keywords{}
 		}
 		if p.folders[rel].add(seg.Keywords); i > 0 {
 			r.rep.Bytes += seg.Next - seg.From

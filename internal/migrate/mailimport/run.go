@@ -79,7 +79,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err == nil && r.rep.Mismatches > 0 {
 		err = ErrMismatch
 	}
-	if err == nil && !o.DryRun {
+	if err == nil && !o.DryRun && r.box.way != throughDoveadm {
 		err = r.confirm(ctx)
 	}
 	return &r.rep, err
@@ -89,7 +89,11 @@ func (r *run) all(ctx context.Context) (err error) {
 	if err := r.findMailbox(ctx); err != nil {
 		return err
 	}
-	if r.j, err = readJournal(r.opt.State, r.opt.Src, r.opt.Dst); err != nil {
+	anchor := r.opt.Dst
+	if r.box.way == throughDoveadm { // Dovecot may never create the destination
+		anchor = r.box.account
+	}
+	if r.j, err = readJournal(r.opt.State, r.opt.Src, r.opt.Dst, anchor); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.j.close()) }()
@@ -100,21 +104,21 @@ func (r *run) all(ctx context.Context) (err error) {
 	if err := r.scan(ctx, clashes); err != nil {
 		return err
 	}
-	r.checkMailbox(ctx)
-	r.checkQuotas()
-	refusal := cmp.Or(clashes.refusal, r.obstacle(), r.checkSpace())
-	if r.opt.DryRun {
-		if err := r.previewExtras(ctx); err != nil || refusal == nil {
-			return err
-		}
-		return fmt.Errorf("%w: %w", ErrWouldRefuse, refusal)
-	} else if refusal != nil {
-		return fmt.Errorf("nothing was copied: %w", refusal)
+	if r.box.way == throughDoveadm {
+		return r.deliver(ctx)
 	}
-	if err := r.j.begin(r.opt.State, r.opt.Src, r.opt.Dst); err != nil {
+	r.checkMailbox(ctx)
+	bytes, messages := r.remaining()
+	r.checkQuotas(ctx, bytes, messages)
+	refusal := r.refuse(cmp.Or(r.checkAccountCopy(), clashes.refusal, r.obstacle(), CheckSpace(r.opt.Dst, bytes+r.rep.SplitBytes)))
+	if r.opt.DryRun {
+		return cmp.Or(r.previewExtras(ctx), refusal)
+	} else if refusal != nil {
+		return refusal
+	}
+	if err := r.beginJournal(); err != nil {
 		return err
 	}
-	r.rep.Journal = r.opt.State
 	defer func() { err = errors.Join(err, r.j.sync()) }()
 	if err := r.copy(ctx); err != nil {
 		return err
@@ -139,9 +143,23 @@ func (r *run) obstacle() error {
 	return fmt.Errorf("%q: %s; to import it like this anyway, add --force", r.rep.Notices[i].Path, r.rep.Notices[i].Reason)
 }
 
-func (r *run) checkSpace() error {
-	bytes, _ := r.remaining()
-	return CheckSpace(r.opt.Dst, bytes+r.rep.SplitBytes)
+// refuse says that an error, unless it is nil, has come before any change.
+func (r *run) refuse(cause error) error {
+	switch {
+	case cause == nil:
+		return nil
+	case r.opt.DryRun:
+		return fmt.Errorf("%w: %w", ErrWouldRefuse, cause)
+	}
+	return fmt.Errorf("nothing was copied: %w", cause)
+}
+
+func (r *run) beginJournal() error {
+	if err := r.j.begin(r.opt.State, r.opt.Src, r.opt.Dst); err != nil {
+		return err
+	}
+	r.rep.Journal = r.opt.State
+	return nil
 }
 
 // remaining returns the bytes and the messages of the source that the destination still lacks.
@@ -274,6 +292,9 @@ func (r *run) copy(ctx context.Context) error {
 }
 
 func (r *run) makeDst() error {
+	if err := r.makeHome(); err != nil {
+		return err
+	}
 	if err := os.Mkdir(r.opt.Dst, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("make the destination: %w", err)
 	}

@@ -1,6 +1,7 @@
 package mailimport
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"strings"
@@ -52,7 +53,7 @@ func (r *run) note(n Notice) {
 // scan counts the source, finds its twins, and collects the notices about it.
 func (r *run) scan(ctx context.Context, clashes *clashes) error {
 	fail := func(err error) {
-		if r.opt.DryRun { // otherwise the copy reports it
+		if r.opt.DryRun || r.box.way == throughDoveadm { // otherwise the copy reports it
 			r.failed(err)
 		}
 	}
@@ -60,20 +61,11 @@ func (r *run) scan(ctx context.Context, clashes *clashes) error {
 	counts := map[string]*int64{} // of the Maildirs, in a dry run
 	w := r.newWalker(ctx, fail, func(e *entry) error {
 		r.countEntry(e)
-		clashes.check(e)
 		if r.opt.DryRun {
 			r.listMailbox(e, counts)
 		}
-		if beginsMaildir := e.isMaildir && !e.inMaildir; beginsMaildir || e.kind == mboxKind {
-			if err := r.twins.enter(ctx, r.dst(e.rel)); err != nil {
-				return err
-			}
-		}
-		if e.inMaildir && (e.kind == fileKind || e.kind == linkKind) {
-			r.twins.offerFile(e)
-		}
-		if e.kind != mboxKind {
-			return nil
+		if err := r.compareWithFiles(ctx, e, clashes); err != nil || e.kind != mboxKind {
+			return err
 		}
 		if err := r.scanMbox(ctx, e, fail); err != nil && (e.src == r.opt.Src && e.emls == nil || ctx.Err() != nil) {
 			return err
@@ -87,11 +79,40 @@ func (r *run) scan(ctx context.Context, clashes *clashes) error {
 		return err
 	}
 	if w.skippedFiles && r.rep.Files+r.rep.Mboxes+r.rep.EmlFiles == 0 {
-		r.note(Notice{Kind: Warning, Path: r.opt.Src, Obstacle: true, Reason: "it has no Maildir, mbox or .eml file; unpack or convert the export first"})
+		r.note(Notice{Kind: Warning, Path: r.opt.Src, Obstacle: true, Reason: noMailAdvice})
 	}
 	err := r.twins.finish(ctx)
 	r.rep.Twins, r.rep.Moved = int64(len(r.twins.present)), int64(len(r.twins.misplaced))
 	return err
+}
+
+// compareWithFiles looks for an entry's clashes and twins, unless only Dovecot can read the destination.
+func (r *run) compareWithFiles(ctx context.Context, e *entry, clashes *clashes) error {
+	if r.box.way == throughDoveadm {
+		return nil
+	}
+	clashes.check(e)
+	if beginsMaildir := e.isMaildir && !e.inMaildir; beginsMaildir || e.kind == mboxKind {
+		if err := r.twins.enter(ctx, r.dst(e.rel)); err != nil {
+			return err
+		}
+	}
+	if e.inMaildir && (e.kind == fileKind || e.kind == linkKind) {
+		r.twins.offerFile(e)
+	}
+	return nil
+}
+
+const noMailAdvice = "it has no Maildir, mbox or .eml file; unpack or convert the export first"
+
+// noteUndelivered names a file that doveadm does not get. Dovecot keeps its own indexes and lists.
+func (r *run) noteUndelivered(e *entry) {
+	const replaced = maildir.Metadata &^ (maildir.Rights | maildir.Attributes)
+	if e.kind == dirKind || e.isMessageFile() || e.inDbox || maildir.HasRole(filepath.Base(e.src), replaced) {
+		return
+	}
+	reason := cmp.Or(whyUnconverted(e), "only messages go through doveadm")
+	r.note(Notice{Kind: Skipped, Path: e.src, Reason: reason, Obstacle: e.kind == fileKind && isStrayMail(e)})
 }
 
 func (r *run) countEntry(e *entry) {
@@ -118,7 +139,7 @@ func (r *run) countEntry(e *entry) {
 		r.note(Notice{Kind: Skipped, Path: e.src, Reason: "a socket, pipe or device"})
 		return
 	case partsKind:
-		if _, ok := maildir.DecodeName(filepath.Base(e.rel)); !ok && strings.HasPrefix(filepath.Base(e.rel), ".") {
+		if _, ok := maildir.DecodeName(filepath.Base(e.rel)); !ok && isDotted(e.rel) && r.box.way != throughDoveadm {
 			r.note(Notice{Kind: Warning, Path: e.src, Reason: "the name is not modified UTF-7, so Dovecot can open the folder only with the UTF-8 option of mail_location"})
 		}
 		return
@@ -128,6 +149,10 @@ func (r *run) countEntry(e *entry) {
 	}
 	if e.kind != dirKind && r.box.folders != nil {
 		r.box.planCopy(r.dst(e.rel))
+	}
+	if r.box.way == throughDoveadm {
+		r.noteUndelivered(e)
+		return
 	}
 	if e.inMaildir && filepath.Base(e.rel) != filepath.Base(e.src) && e.kind != dirKind {
 		r.rep.Renamed++

@@ -35,7 +35,7 @@ var usualNames = map[folderUse][]string{
 		"Junk", "Spam", "Junk Email", "Junk E-mail", "Junk-E-Mail", "Courrier indésirable", "Correo no deseado", "Posta indesiderata",
 		"Ongewenste e-mail", "Lixo Eletrônico",
 	},
-	archiveUse: {"Archive", "Archives"},
+	archiveUse: {"Archive", "Archives", "Archiv", "Archivo", "Archivio", "Archief", "Arquivo Morto"},
 }
 
 // useOf returns the use of a folder at the top of an export, or "".

@@ -37,30 +37,37 @@ func (r *run) checkLinkTarget(e *entry) {
 
 func climbs(path string) bool { return slices.Contains(strings.Split(path, "/"), "..") }
 
-// checkInAccount notes converted mail that would go into a directory which holds accounts.
+// checkInAccount notes where converted mail goes, unless that is one known account.
 func (r *run) checkInAccount(e *entry) {
-	if dir := r.dst(e.rel); r.opt.Store.Point != "" && r.opt.Store.Levels(dir) > 0 {
+	if r.opt.Store.Point == "" || r.box.account != "" {
+		return
+	}
+	dir := r.dst(e.rel)
+	if account := r.opt.Store.AccountOf(filepath.Join(dir, "cur")); account == "" {
 		r.box.aboveAccounts = cmp.Or(r.box.aboveAccounts, dir)
+	} else if r.opt.Dovecot != nil {
+		r.box.converting[account] = true
 	}
 }
 
-// checkNamespaces refuses a folder that the prefix of another namespace would hide.
-func (r *run) checkNamespaces(ctx context.Context) {
-	asked := map[string]bool{}
+// checkFolderNames refuses a folder that Dovecot would not list, as when the prefix of another namespace hides it.
+func (r *run) checkFolderNames() {
 	for _, dir := range slices.Sorted(maps.Keys(r.box.folders)) {
-		name, _, _ := strings.Cut(displayName(filepath.Base(dir)), "/")
-		if filepath.Dir(dir) != r.box.top || asked[name] {
+		if !r.box.shows(dir) {
 			continue
 		}
-		if asked[name] = true; r.box.user.Shadows(ctx, name) {
-			r.note(Notice{Kind: Warning, Path: dir, Obstacle: true, Reason: "Dovecot has a namespace of that name, which would hide the folder; rename it in the source"})
+		if _, err := r.folderName(dir); err != nil {
+			r.note(Notice{Kind: Warning, Path: dir, Obstacle: true, Reason: err.Error() + "; rename it in the source"})
 		}
 	}
 }
 
 // checkQuotas refuses mail after which the user could receive no more.
-func (r *run) checkQuotas() {
-	bytes, messages := r.remaining()
+func (r *run) checkQuotas(ctx context.Context, bytes, messages int64) {
+	opensMailbox := r.box.way == throughDoveadm || !r.box.hasUIDs && len(r.box.folders) > 0 // see confirm
+	if r.box.user != nil && opensMailbox {
+		r.box.quotas, _ = r.box.user.Quotas(ctx) // the confirmation reports a Dovecot that fails
+	}
 	if messages == 0 {
 		return
 	}
@@ -76,7 +83,7 @@ func (r *run) checkQuotas() {
 // fillsStoreQuota reports whether an account would have no room for new mail after an import.
 func fillsStoreQuota(account string, need quota.Amount) bool {
 	var st unix.Statfs_t
-	if account == "" || unix.Statfs(account, &st) != nil && unix.Statfs(filepath.Dir(account), &st) != nil {
+	if account == "" || unix.Statfs(nearestExisting(account), &st) != nil {
 		return false
 	}
 	return need.Bytes+need.Files*indexBytes >= st.Bavail*uint64(st.Frsize) || st.Files > 0 && need.Files >= st.Ffree

@@ -177,21 +177,21 @@ func fingerprintOf(message []byte) fingerprint {
 	return fingerprint{sumText(message), digestOf(message)}
 }
 
-var errLargeMessage = fmt.Errorf("the message is larger than the limit of %d GiB", MaxExportedSize>>30)
+var errLargeMessage = fmt.Errorf("the message is larger than the limit of %d GiB", decompress.MaxMessage>>30)
 
 // readMessage reads a message of a known size into memory.
 func readMessage(r io.Reader, size int64) ([]byte, error) {
-	if size > MaxExportedSize {
+	if size > decompress.MaxMessage {
 		return nil, errLargeMessage
 	}
 	text := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
-	_, err := text.ReadFrom(io.LimitReader(r, MaxExportedSize))
+	_, err := text.ReadFrom(io.LimitReader(r, decompress.MaxMessage))
 	return text.Bytes(), err
 }
 
 // text returns the result of writeMessage.
 func (seg *segment) text(r io.ReaderAt) ([]byte, error) {
-	if seg.End-seg.Start > MaxExportedSize {
+	if seg.End-seg.Start > decompress.MaxMessage {
 		return nil, fmt.Errorf("at offset %d: %w", seg.From, errLargeMessage)
 	}
 	text := bytes.NewBuffer(make([]byte, 0, seg.End-seg.Start+bytes.MinRead))

@@ -38,11 +38,13 @@ func (l *listing) hasThunderbirdInbox() bool {
 	})
 }
 
-// thunderbirdMessages returns the sorted paths of a folder's messages.
+// thunderbirdMessages returns the sorted paths of a folder's messages. An empty file is none.
 func thunderbirdMessages(folder string) (paths []string, _ error) {
 	list, err := uncached.ReadDir(folder + "/cur")
 	for _, d := range list {
-		if d.Type().IsRegular() && !isClutter(d.Name()) {
+		info, statErr := d.Info() // its reader reports the error again
+		isEmpty := statErr == nil && info.Size() == 0
+		if d.Type().IsRegular() && !isClutter(d.Name()) && !isEmpty {
 			paths = append(paths, filepath.Join(folder, "cur", d.Name()))
 		}
 	}
