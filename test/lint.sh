@@ -29,4 +29,4 @@ END
 "$linter" run --config "$config" ./...
 
 # A few small packages have other files for the simulator. The tag would compile the whole tree again.
-git grep -lx --untracked '//go:build sim' -- '*.go' | sed 's|^|./|' | xargs dirname | xargs "$linter" run --config "$config" --build-tags sim
+git grep -l --untracked '^//go:build sim$' -- '*.go' | sed 's|^|./|' | xargs dirname | xargs "$linter" run --config "$config" --build-tags sim
