@@ -2,7 +2,7 @@ package e2e
 
 import (
 	"archive/zip"
-	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -82,7 +82,7 @@ func TestExportNamesMessageThatDovecotCannotRead(t *testing.T) {
 	}
 }
 
-// TestExportWhileUserMovesMail exports accounts whose user keeps filing messages, with pauses.
+// TestExportWhileUserMovesMail exports accounts whose user files some messages meanwhile.
 func TestExportWhileUserMovesMail(t *testing.T) {
 	harness.Long(t)
 	s := newSite(t)
@@ -96,26 +96,25 @@ func TestExportWhileUserMovesMail(t *testing.T) {
 				ok(t, "APPEND", appendMessage(c, fmt.Appendf(nil, "Subject: letter %d.\r\n\r\n%s", i, strings.Repeat("some text\r\n", 2000))))
 			}
 			u.doveadm(t, "mailbox", "create", "-u", u.name, "A", "Z")
-			ctx, stop := context.WithCancel(t.Context())
-			defer stop()
-			moved, random := make(chan error, 1), harness.Rand(t)
-			go func() {
-				var err error
-				for i := 1; err == nil && wait.Sleep(ctx, time.Duration(random.ExpFloat64()*float64(400*time.Millisecond))) == nil; i++ {
-					err = moveFirst(c, folders[i%3], folders[(i+1+random.IntN(2))%3])
-				}
-				moved <- err
-			}()
-			for range 8 {
+			random := harness.Rand(t)
+			for range 4 {
+				moved := make(chan error, 1)
+				go func() {
+					var err error
+					for i := 1; i <= 9 && err == nil; i++ {
+						pause := time.Duration(random.ExpFloat64() * float64(200*time.Millisecond))
+						err = errors.Join(wait.Sleep(t.Context(), pause), moveFirst(c, folders[i%3], folders[(i+1+random.IntN(2))%3]))
+					}
+					moved <- err
+				}()
 				all := strings.Join(slices.Collect(maps.Values(u.exportZip(t, false, "exported 60 messages"))), "")
+				ok(t, "moving mail", <-moved)
 				for i := range messages {
 					if n := strings.Count(all, fmt.Sprintf("Subject: letter %d.\n", i)); n != 1 {
 						t.Errorf("the zip has letter %d %d times", i, n)
 					}
 				}
 			}
-			stop()
-			ok(t, "moving mail", <-moved)
 		})
 	}
 }

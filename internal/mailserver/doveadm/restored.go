@@ -181,10 +181,10 @@ func (r *Reader) runnerFor(ctx context.Context, m *dovecot.Mailbox) (d Runner, e
 	d = r.server.runner()
 	var fields []dovecot.Field
 	if r.user != nil {
-		d.user = r.user.user
-		if fields, err = d.userFields(ctx, d.user[1]); err != nil {
+		if fields, err = d.userFields(ctx, r.user.user[1]); err != nil {
 			return d, err
 		}
+		d.user = r.user.user
 	} else {
 		var st syscall.Stat_t
 		if err := syscall.Stat(m.Root, &st); err != nil {
