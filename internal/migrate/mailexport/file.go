@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -84,7 +85,9 @@ func removeAfterExit(dir string) (stop func() error, _ error) {
 	if err == nil {
 		err = cmd.Start()
 	}
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) { // a container may have no shell
+		return func() error { return nil }, nil
+	} else if err != nil {
 		return func() error { return nil }, err
 	}
 	return func() error { return errors.Join(pipe.Close(), cmd.Wait()) }, nil
