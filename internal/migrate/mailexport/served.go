@@ -128,8 +128,24 @@ func (s *served) fetch(ctx context.Context, entries []entry, to sink) (rest []en
 	for _, e := range entries {
 		uids, waiting[e.uid] = append(uids, e.uid), e
 	}
+	// If doveadm cannot read a text, it goes on with the next message, whose output then looks like that text.
+	// So a message counts only once the next one begins in the right place, or doveadm succeeds.
+	var held *message
+	var heldUID uint32
+	release := func() error {
+		if held == nil {
+			return nil
+		}
+		m := held
+		held, s.unreadable = nil, 0
+		delete(waiting, heldUID)
+		return to.write(m)
+	}
 	var buffer bytes.Buffer
 	failure = s.user.Fetch(ctx, entries[0].folder, uids, func(m doveadm.Message, text io.Reader) error {
+		if err = release(); err != nil {
+			return err
+		}
 		e, wanted := waiting[m.UID]
 		if !wanted || e.key != m.GUID { // the folder is another one of that name
 			return nil
@@ -140,13 +156,13 @@ func (s *served) fetch(ctx context.Context, entries []entry, to sink) (rest []en
 		if _, err := buffer.ReadFrom(text); err != nil {
 			return err
 		}
-		read := messageWith(m.Flags, m.Received)
-		read.text = buffer.Bytes()
-		delete(waiting, m.UID)
-		s.unreadable = 0
-		err = to.write(read)
-		return err
+		held, heldUID = messageWith(m.Flags, m.Received), m.UID
+		held.text = buffer.Bytes()
+		return nil
 	})
+	if failure == nil {
+		err = release()
+	}
 	for _, e := range entries {
 		if _, missing := waiting[e.uid]; missing {
 			rest = append(rest, e)
