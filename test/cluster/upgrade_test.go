@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -35,6 +36,11 @@ func clusterOfRelease(t *testing.T, release string) *cluster {
 	c := bareCluster(t)
 	c.bin = harness.ReleasedBinary(t, release)
 	return c
+}
+
+// runsRelease reports whether commands use that release's program. It need not be built.
+func (c *cluster) runsRelease(commit string) bool {
+	return filepath.Base(filepath.Dir(c.bin)) == commit
 }
 
 // upgrade starts a stopped daemon with the current program, which also runs

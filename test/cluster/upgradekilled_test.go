@@ -52,7 +52,7 @@ func (s *killedStore) removeTemporaryNames(point string) {
 
 // backUp does nothing for the first release, which has no backups, until the store is upgraded.
 func (s *killedStore) backUp(command []string) {
-	if s.backedUp == nil && s.bin != harness.ReleasedBinary(s.t, firstRelease) {
+	if s.backedUp == nil && !s.runsRelease(firstRelease) {
 		s.run(command...)
 		s.backedUp = &mail{t: s.t, files: maps.Clone(s.all.files)}
 	}

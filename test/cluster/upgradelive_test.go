@@ -77,7 +77,7 @@ const shipNoBodies = "--ship-bodies=off"
 
 // withoutBodies makes a release ship no bodies of OSD pools, which the second release never does.
 func (r *restoreTest) withoutBodies() []string {
-	if r.bin == harness.ReleasedBinary(r.t, secondRelease) {
+	if r.runsRelease(secondRelease) {
 		return nil
 	}
 	return []string{shipNoBodies}
