@@ -52,6 +52,16 @@ func (u *User) FolderAt(ctx context.Context, dir string) (string, error) {
 	if u.IsDbox() && !isDbox(dir) && u.Layout != dovecot.Indexed {
 		dir = filepath.Join(dir, maildir.DboxMails)
 	}
+	if u.Layout == dovecot.Indexed { // a name that is only a parent has no path
+		folders, err := u.Folders(ctx)
+		if err != nil {
+			return "", err
+		}
+		u.names = nil
+		for _, f := range folders {
+			u.names = append(u.names, f.Name)
+		}
+	}
 	name, err := u.nameOf(ctx, dir)
 	if name == "" || !u.isOwn(name) {
 		return "", err

@@ -115,7 +115,8 @@ func (r *Reader) In(ctx context.Context, dir string) (Reading, error) {
 	if err == nil && isCopy {
 		err = d.checkConfined(ctx, m, dir)
 	}
-	if err == nil && !isCopy && m.Format == "maildir" && m.Layout == dovecot.MaildirPlus {
+	hasPlainLayout := m.Format == "maildir" && m.Layout == dovecot.MaildirPlus && m.Control == "" && m.Inbox == m.Root
+	if err == nil && !isCopy && hasPlainLayout {
 		if _, unreachable := d.Run(ctx, "mailbox list"); unreachable != nil { // it may be any Maildir of this host
 			return Reading{}, context.Cause(ctx)
 		}
@@ -190,7 +191,7 @@ func (r *Reader) runnerFor(ctx context.Context, m *dovecot.Mailbox) (d Runner, e
 		if err := syscall.Stat(m.Root, &st); err != nil {
 			return d, &fs.PathError{Op: "stat", Path: m.Root, Err: err}
 		}
-		m.UID, m.GID, d.env = st.Uid, st.Gid, []string{"USER=" + m.User, "HOME=" + m.Home}
+		m.UID, m.GID, d.env = st.Uid, st.Gid, []string{"USER=" + m.User, "HOME=" + m.Home, "PATH=" + os.Getenv("PATH")}
 		d = d.with(fmt.Sprint("mail_uid=", m.UID), fmt.Sprint("mail_gid=", m.GID))
 		if m.Version != "2.3" {
 			d.user = []string{"--no-userdb-lookup"}
