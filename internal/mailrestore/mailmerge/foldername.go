@@ -24,7 +24,7 @@ func NameOf(top, dir string) FolderName {
 
 // trashNames are the folders to which common mail programs move deleted mail.
 var trashNames = []string{
-	"Trash", "Deleted Items", "Deleted Messages", "Papierkorb", "Gel&APY-schte Elemente", "Corbeille", "Papelera", "Cestino", "Prullenbak",
+	"Trash", "Deleted Items", "Deleted Messages", "Papierkorb", "Gel&APY-schte Elemente", "Gelöschte Elemente", "Corbeille", "Papelera", "Cestino", "Prullenbak",
 }
 
 // IsTrash reports whether the folder is the IMAP folder for deleted mail, or lies below it.

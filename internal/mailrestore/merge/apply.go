@@ -29,7 +29,8 @@ func (p *Plan) apply(ctx context.Context) error {
 		p.NoteRights(d)
 	}
 	if !p.DryRun {
-		if err := p.Subscribe(ctx, dirs); err != nil {
+		byFiles := slices.DeleteFunc(slices.Clone(dirs), func(d *Dir) bool { return p.imports(d.Path) })
+		if err := p.Subscribe(ctx, byFiles); err != nil {
 			p.Fail(p.Account, err) // the mail does not depend on it
 		}
 		for _, d := range p.rights {
@@ -88,7 +89,12 @@ func (p *Plan) runAllButLast(ctx context.Context) (last []*job, _ error) {
 
 // prepare creates the directory of a file, and gives a message the keyword letters of its folder.
 func (p *Plan) prepare(ctx context.Context, j *job) (err error) {
-	if j.replaces != nil { // it takes the folder and the flags of the bad copy
+	if j.imported != nil {
+		if err := p.checkEncryption(ctx, j.Ino.Volume(), p.Account); err != nil || p.To.IsSet() || j.replaces != nil {
+			return err
+		}
+		return p.ensure(ctx, j.Dir)
+	} else if j.replaces != nil { // it takes the folder and the flags of the bad copy
 		return p.checkEncryption(ctx, j.Ino.Volume(), j.dir)
 	} else if p.To.IsSet() {
 		err = p.createFolder(ctx, j.to)
@@ -128,13 +134,15 @@ func (p *Plan) addMessages(ctx context.Context, to *folder, jobs []*job) {
 
 // copyBatch returns the directories that it has yet to sync.
 func (p *Plan) copyBatch(ctx context.Context, batch []*job) (unsynced map[string]bool) {
-	var others []*job
+	var others, imports []*job
 	messages, unsynced := map[*folder][]*job{}, map[string]bool{}
 	for _, j := range batch {
 		switch {
 		case j.err == unix.EEXIST && j.replaces != nil: // an interrupted restore has added the good copy
 			j.err = cmp.Or(j.to.Discard(ctx, j.replaces), j.err)
 		case j.err != nil:
+		case j.imported != nil:
+			imports = append(imports, j)
 		case j.IsMessage():
 			messages[j.to] = append(messages[j.to], j)
 		default:
@@ -154,6 +162,7 @@ func (p *Plan) copyBatch(ctx context.Context, batch []*job) (unsynced map[string
 	for to, jobs := range messages {
 		p.addMessages(ctx, to, jobs)
 	}
+	p.importMessages(ctx, imports)
 	return unsynced
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/objstore/quota"
 )
 
@@ -29,7 +30,6 @@ func (p *Plan) check(ctx context.Context) error {
 	if err := p.checkClosed(); err != nil {
 		return err
 	}
-	p.user = p.Sequence.user(ctx, p.Account)
 	if err := p.checkAccess(ctx); err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (p *Plan) checkKeys(ctx context.Context) error {
 		}
 		// After rm, the trash returns a folder with its GUID, under which Dovecot still has the keys.
 		returnsWhole := p.Tree.HasIndexes && dir == source.Path && source.Removed() && !source.ByServer
-		if j.header != nil && (!returnsWhole || Exists(dir, ".")) {
+		if j.header != nil && (!returnsWhole || j.imported != nil || Exists(dir, ".")) {
 			byFolder[dir] = append(byFolder[dir], j)
 		}
 	}
@@ -108,6 +108,10 @@ func (p *Plan) checkKeys(ctx context.Context) error {
 		return err
 	}
 	for dir, jobs := range byFolder {
+		if jobs[0].imported != nil {
+			return fmt.Errorf("mail_crypt has encrypted the mail of %q with the folder's key, and Dovecot cannot import such a file; its setting %s allows no other way",
+				dir, p.user.Why(dovecot.ReturnMail))
+		}
 		keys, err := p.user.FolderKeys(ctx, dir)
 		if err != nil {
 			return err

@@ -48,7 +48,7 @@ func (p *Plan) markBatch(ctx context.Context, batch []*job) error {
 func (p *Plan) confirm(ctx context.Context) error {
 	var files []string
 	for _, j := range p.mail() {
-		if p.awaitsResync(j) {
+		if p.awaitsResync(j) || j.imported != nil {
 			continue
 		} else if p.user == nil && p.isUnindexed(j) {
 			p.Note(noteResync)

@@ -36,6 +36,9 @@ func (p *Plan) ensure(ctx context.Context, d *Dir) error {
 }
 
 func (p *Plan) create(ctx context.Context, d *Dir) error {
+	if d.Removed() && p.imports(d.Path) && (d.Path != p.user.Root || d.IsMaildir()) {
+		return p.createImported(ctx, d)
+	}
 	if p.DryRun {
 		if !p.exists(ctx, d.Path, ".") {
 			if p.claim(d.Path, ".") {

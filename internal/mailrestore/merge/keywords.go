@@ -14,7 +14,7 @@ import (
 // removalTime is how long before its directory a file may have gone in the same removal.
 const removalTime = time.Minute
 
-const noteKeywords = "the names of some keywords are not in their folder; with Dovecot's CONTROL option, restore the whole account without --to"
+const noteKeywords = "the names of some keywords are lost, or lie in a CONTROL directory that this restore does not have"
 
 // keywordSource is where the letters of a message are defined.
 type keywordSource struct {
@@ -22,10 +22,10 @@ type keywordSource struct {
 	deleted *File // nil for the folder's live file
 }
 
-// keywordSourceOf finds the file that was current when a message was deleted. A removal of
+// keywordSourceIn finds the file that was current when a message was deleted. A removal of
 // the folder's contents may have taken that file first.
-func keywordSourceOf(message *File) keywordSource {
-	s := keywordSource{folder: message.Dir.Parent}
+func keywordSourceIn(folder *Dir, message *File) keywordSource {
+	s := keywordSource{folder: folder}
 	for _, f := range s.folder.Keywords {
 		sameRemoval := message.Dir.Removed() && time.Duration(message.Deleted-f.Deleted) < removalTime
 		if f.Deleted >= message.Deleted || s.deleted == nil && (s.folder.Removed() || sameRemoval) {
@@ -55,7 +55,7 @@ func (p *Plan) renameKeywords(ctx context.Context, j *job) (err error) {
 	if sameLetters || !name.HasKeywords() {
 		return nil
 	}
-	from := keywordSourceOf(j.File)
+	from := keywordSourceIn(source, j.File)
 	names, known := j.to.sources[from]
 	if !known {
 		if names, err = p.keywordsOf(ctx, from); salvage && mailmerge.IsDamaged(err) {

@@ -32,7 +32,7 @@ func (p *Plan) checkLayout(ctx context.Context) error {
 	}
 	converted := p.hasDbox(ctx)
 	for _, f := range p.folders {
-		if f.adds && !f.public && (converted || mailmerge.IsMaildirName(f.top.Path)) {
+		if f.adds && !f.public && !p.imports(f.Path) && (converted || mailmerge.IsMaildirName(f.top.Path)) {
 			locations = append(locations, doveadm.Location{Path: f.top.Path})
 		}
 	}
@@ -46,18 +46,6 @@ func (p *Plan) checkLayout(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// askLayout finds out how Dovecot would store the folder of RestoreOptions.To. An account may have no folder to go by.
-func (r *Restore) askLayout(ctx context.Context, account string) {
-	if r.To.name == "" {
-		return
-	}
-	if u := r.Sequence.user(ctx, account); u != nil {
-		if top, nests := u.NestsFolders(ctx); top != "" {
-			r.nested[top] = nests
-		}
-	}
 }
 
 func withAdvice(err error, advice string) error {

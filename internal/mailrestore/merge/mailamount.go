@@ -52,27 +52,41 @@ func amountOf(m doveadm.Map) (sum quota.Amount) {
 func (f *File) IsMdboxMap() bool { return strings.HasPrefix(f.Name, maildir.MapIndexFile) }
 
 // mdboxMap has Dovecot read a temporary copy of the map in a removed storage.
-func (d *Dir) mdboxMap(ctx context.Context, dovecot doveadm.Runner) (_ doveadm.Map, err error) {
-	temp, err := os.MkdirTemp(scratch.Dir(), "pillarbox-quota-")
-	if err != nil {
-		return doveadm.Map{}, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(temp)) }()
-	for _, f := range slices.Backward(d.Control) { // the newest of a name is written last
+func (d *Dir) mdboxMap(ctx context.Context, dovecot doveadm.Runner) (m doveadm.Map, _ error) {
+	for _, f := range d.Control {
 		if !f.IsMdboxMap() {
 			continue
 		}
-		if err := f.copyTo(ctx, filepath.Join(temp, f.Name)); err != nil {
-			return doveadm.Map{}, err
+		if err := f.From.Prefetch(ctx, []objstore.Ino{f.Ino}); err != nil {
+			return m, err
 		}
 	}
-	return dovecot.MdboxMap(ctx, temp)
+	err := d.withCopy(ctx, (*File).IsMdboxMap, func(dir string) (err error) {
+		m, err = dovecot.MdboxMap(ctx, dir)
+		return err
+	})
+	return m, err
+}
+
+// withCopy calls fn with a temporary directory that has some control files of a removed one.
+func (d *Dir) withCopy(ctx context.Context, wanted func(*File) bool, fn func(dir string) error) (err error) {
+	temp, err := os.MkdirTemp(scratch.Dir(), "pillarbox-index-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(temp)) }()
+	for _, f := range slices.Backward(d.Control) { // the newest of a name is written last
+		if !wanted(f) {
+			continue
+		}
+		if err := f.copyTo(ctx, filepath.Join(temp, f.Name)); err != nil {
+			return err
+		}
+	}
+	return fn(temp)
 }
 
 func (f *File) copyTo(ctx context.Context, path string) error {
-	if err := f.From.Prefetch(ctx, []objstore.Ino{f.Ino}); err != nil {
-		return err
-	}
 	out, err := os.Create(path)
 	if err != nil {
 		return err

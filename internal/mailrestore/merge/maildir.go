@@ -1,6 +1,7 @@
 package merge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,12 +77,28 @@ func (f Folder) IsSet() bool { return f != Folder{} }
 // KeepsFolders reports whether the messages of different folders stay apart.
 func (f Folder) KeepsFolders() bool { return !f.IsSet() || f.tree }
 
-// levels returns the folder's directories with LAYOUT=fs. In a name with slashes, dots separate nothing.
-func (f Folder) levels() []string {
+// names returns the levels of the folder's name. In a name with slashes, dots separate nothing.
+func (f Folder) names() []string {
 	if strings.Contains(f.imap, "/") {
-		return strings.Split(maildir.EncodeName(strings.TrimPrefix(f.imap, ".")), "/")
+		return strings.Split(strings.TrimPrefix(f.imap, "."), "/")
 	}
-	return strings.Split(f.name[1:], ".")
+	return f.dottedNames()
+}
+
+// dottedNames is names for Maildir++, in which a dot always begins a level.
+func (f Folder) dottedNames() []string {
+	return strings.FieldsFunc(f.imap, func(r rune) bool { return r == '.' || r == '/' })
+}
+
+// stored returns the levels of a name as the user's directories spell them.
+func (p *Plan) stored(levels []string) (spelled []string) {
+	for _, level := range levels {
+		if p.user == nil || !p.user.UTF8 {
+			level = maildir.EncodeName(level)
+		}
+		spelled = append(spelled, level)
+	}
+	return spelled
 }
 
 func (f Folder) check(m *Mount) error {
@@ -223,19 +240,25 @@ func (p *Plan) FolderFor(ctx context.Context, source *Dir) (*folder, error) {
 	}
 	var levels []string
 	to, parent := &folder{}, source.Path
-	switch to.top, to.public = p.namespaceOf(ctx, source); {
+	to.top, to.public = p.namespaceOf(ctx, source)
+	if p.imports(source.Path) {
+		to.top, to.public = &Dir{Path: p.user.Root}, false
+	}
+	switch {
 	case p.To.path != "":
 		parent, levels = filepath.Dir(p.To.path), []string{filepath.Base(p.To.path)}
 		to.public = to.public && mountpoint.Within(p.To.path, to.top.Path)
 	case !p.To.IsSet():
 	case p.To.name == "." && to.public:
 		return nil, errors.New("its namespace has no INBOX; give --to another name, or the absolute path of a folder")
+	case p.To.name == "." && p.imports(source.Path):
+		parent = cmp.Or(p.user.Inbox, p.user.Root)
 	case p.To.name == ".":
 		parent = to.top.Path
 	case p.nestsFolders(ctx, to.top):
-		parent, levels = to.top.Path, p.To.levels()
+		parent, levels = to.top.Path, p.stored(p.To.names())
 	default:
-		parent, levels = to.top.Path, []string{p.To.name}
+		parent, levels = to.top.Path, []string{"." + strings.Join(p.stored(p.To.dottedNames()), ".")}
 	}
 	if to.Base = filepath.Join(parent, filepath.Join(levels...)); p.To.tree {
 		if levels = append(levels, mailmerge.NameOf(to.top.Path, source.Path)...); levels[0][0] == '.' {

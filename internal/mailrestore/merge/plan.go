@@ -11,6 +11,7 @@ import (
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailserver/doveadm"
+	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/objstore/quota"
 )
 
@@ -24,6 +25,7 @@ type job struct {
 	err       error           // unix.EEXIST itself if the file is not missing
 
 	lostKeywords bool
+	imported     *imported // nil unless Dovecot adds the message
 }
 
 func (j *job) target() string { return filepath.Join(j.dir, j.name) }
@@ -62,8 +64,12 @@ type Plan struct {
 	heldBack    map[*Dir]error // mdbox folders that stay in the trash
 	needsResync bool           // the admin has asked for one of those
 
-	user   *doveadm.User // nil unless the check has found one
-	quotas doveadm.Quotas
+	opened  bool          // open has set the next three
+	user    *doveadm.User // nil unless Dovecot knows one
+	way     dovecot.Way
+	refusal error
+	names   map[*Dir]string // Dovecot's, for the folders of imported messages
+	quotas  doveadm.Quotas
 }
 
 // NewPlan changes nothing. Files and dirs are the selected ones.
@@ -71,8 +77,10 @@ func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File,
 	if !r.DryRun { // only a dry run cannot see the files of its earlier plans
 		clear(r.claimed)
 	}
-	p := &Plan{Restore: r, Tree: t, Account: r.To.Account(t.Top.Path), origin: o, folders: map[string]*folder{}, made: map[string]bool{}}
-	r.askLayout(ctx, p.Account)
+	p := &Plan{Restore: r, Tree: t, Account: r.To.Account(t.Top.Path), origin: o, folders: map[string]*folder{}, made: map[string]bool{}, names: map[*Dir]string{}}
+	if r.To.IsSet() { // the layout decides where that folder is
+		_ = p.open(ctx) // chooseWay returns a refusal, if there is mail to add
+	}
 	files, unneeded := r.withoutOthers(ctx, t, files)
 	r.Total += int64(len(files))
 	returned, err := o.Present(ctx, p, files)
@@ -115,6 +123,9 @@ func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File,
 	})
 	p.planClosed()
 	if err := p.planMdboxFolders(ctx); err != nil {
+		return nil, err
+	}
+	if err := p.chooseWay(ctx); err != nil {
 		return nil, err
 	}
 	p.noteReturnToTrash()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -26,6 +27,7 @@ type RestoreOptions struct {
 	DryRun      bool
 	Headers     bool                    // a restored Item gets its sender and subject
 	DovecotConf string                  // "" for the default configuration
+	Locks       []*os.File              // stay open in doveadm, which may outlive the command
 	Progress    func(done, total int64) // files, of the accounts reached so far
 	Waiting     func(account string)    // another restore has locked the account; may be nil
 }

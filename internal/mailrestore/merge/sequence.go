@@ -8,6 +8,7 @@ import (
 
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mailserver/doveadm"
+	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/objstore/quota"
 )
 
@@ -106,6 +107,19 @@ func (s *Sequence) check(ctx context.Context, account string, steps Steps) error
 // asksDovecot is false without a mount, because Dovecot then has no path for the mail.
 func (s *Sequence) asksDovecot(ctx context.Context) bool {
 	return s.mount.Target != nil && s.dovecot.Runs(ctx)
+}
+
+// Open is doveadm.Server.Open. Without a mount, Dovecot has no path for the mail, and the way is dovecot.Files.
+func (s *Sequence) Open(ctx context.Context, account string, task dovecot.Task) (*doveadm.User, dovecot.Way, error) {
+	if s.mount.Target == nil {
+		return nil, dovecot.Files, nil
+	}
+	return s.dovecot.Open(ctx, account, task)
+}
+
+// User is doveadm.Server.User.
+func (s *Sequence) User(ctx context.Context, account string) (*doveadm.User, error) {
+	return s.dovecot.User(ctx, account)
 }
 
 // user returns nil if Dovecot cannot be asked. That stops no restore: Confirm reports the cause.

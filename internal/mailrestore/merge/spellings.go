@@ -33,6 +33,10 @@ func SpellingsIn(path string, exists func(dir, name string) bool) []string {
 	if missing != "" && (exists(dir, "cur") || exists(dotted, "cur") || exists(dir, maildir.UIDValidityFile)) {
 		all = append(all, dotted)
 	}
+	// With Dovecot's option UTF-8, the names are not encoded.
+	if plain, ok := maildir.DecodeName(filepath.Base(dotted)); ok && slices.Contains(all, dotted) {
+		all = append(all, filepath.Join(dir, plain))
+	}
 	if strings.EqualFold(missing, "INBOX") && exists(dir, "INBOX/"+maildir.DboxMails) {
 		all = append(all, filepath.Join(dir, "INBOX"))
 	}

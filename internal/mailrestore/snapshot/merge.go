@@ -161,7 +161,7 @@ func bodiesOf(t *merge.Tree) (files []objstore.Ino) {
 		files = append(files, f.Ino)
 	}
 	for _, d := range t.Known {
-		for _, f := range slices.Concat(d.Keywords, d.Rights) {
+		for _, f := range slices.Concat(d.Keywords, d.Rights, d.Control) {
 			files = append(files, f.Ino)
 		}
 	}

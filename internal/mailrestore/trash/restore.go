@@ -91,8 +91,9 @@ func (r *restorer) fromTrash(ctx context.Context, t *tree) error {
 		return r.RestoreTree(ctx, o, t.Tree, files, dirs, true)
 	}
 	locked := false
-	err = r.WithAccountLock(ctx, account, r.Waiting, func(ctx context.Context, _ *os.File) (err error) {
-		locked = true
+	err = r.WithAccountLock(ctx, account, r.Waiting, func(ctx context.Context, lock *os.File) (err error) {
+		locked, r.Locks = true, []*os.File{lock}
+		defer func() { r.Locks = nil }()
 		if files, dirs, err = r.stillInTrash(ctx, t, files, dirs); err != nil || len(files)+len(dirs) == 0 {
 			return err
 		}

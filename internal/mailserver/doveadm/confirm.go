@@ -93,7 +93,7 @@ func (s *Server) Confirm(ctx context.Context, account string, files []string) Ve
 // sdbox, and with maildir_very_dirty_syncs.
 func (u *User) confirmFolder(ctx context.Context, dir string, files []string) (hidden map[string]bool, _ error) {
 	name, err := u.nameOf(ctx, dir)
-	own := Location{u.top(), isDbox(u.inbox)}.has(dir)
+	own := u.Stores(dir) && isDbox(dir) == u.IsDbox()
 	if err == nil && name == "" && own { // a resync also refreshes the index of folders
 		if _, err = u.Run(ctx, "force-resync", "INBOX"); err == nil {
 			u.names = nil

@@ -3,7 +3,6 @@ package doveadm
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"strings"
 
 	"pillarbox/internal/core/maildir"
@@ -15,22 +14,31 @@ import (
 type Namespace struct {
 	Parent    string // the prefix without its separator: "" or "INBOX"
 	separator string
+	utf8      bool
 }
 
-// Namespace finds out how the user names the folders of the dbox that has the inbox.
-func (d Runner) Namespace(ctx context.Context) (Namespace, error) {
-	const separators = `./^|:`
-	for separator := range strings.SplitSeq(separators, "") {
-		// Dovecot turns only its separator into a slash, but also leaves a slash as it is.
-		name := "a" + separator + "b.c^d|e:f"
-		want := filepath.Join(d.top(), maildir.DboxFolders, strings.ReplaceAll(name, separator, "/"), maildir.DboxMails)
-		for _, prefix := range []string{"", "INBOX" + separator} {
-			if dir, err := d.path(ctx, "mailbox", prefix+name); err == nil && dir == want { // a wrong guess may be an invalid name
-				return Namespace{strings.TrimSuffix(prefix, separator), separator}, nil
-			}
-		}
+// Namespace says how the user names the folders of a dbox.
+func (u *User) Namespace() (Namespace, error) {
+	if u.Prefix != "" && u.Prefix != "INBOX"+u.Separator {
+		return Namespace{}, errors.New("its namespace has a prefix other than INBOX")
 	}
-	return Namespace{}, errors.New("its namespace has a prefix other than INBOX, or an unusual separator or layout")
+	return Namespace{strings.TrimSuffix(u.Prefix, u.Separator), u.Separator, u.UTF8}, nil
+}
+
+// Stored returns a plain name as the directories spell it.
+func (n Namespace) Stored(plain string) string {
+	if n.utf8 {
+		return plain
+	}
+	return maildir.EncodeName(plain)
+}
+
+// Location returns the source for a 'doveadm import' of a copy. Dovecot 2.4 takes the encoding from the user's settings.
+func (u *User) Location(format, dir string) string {
+	if u.UTF8 && u.Version == "2.3" {
+		return format + ":" + dir + ":UTF-8"
+	}
+	return format + ":" + dir
 }
 
 // Name returns the user's name for a plain one.
@@ -48,11 +56,12 @@ func (n Namespace) Plain(name string) string {
 
 // AsImportSource reads a copy as 'doveadm import' would: with the user's plugins, keys and attachments.
 // The caller must only read, because a plugin would take a change for one of the live mail.
-func (d Runner) AsImportSource(ctx context.Context, format, dir string) (Runner, error) {
+func (u *User) AsImportSource(ctx context.Context, format, dir string) (Runner, error) {
+	d := u.Runner
 	source, err := firstServing(ctx, dir, []Runner{
-		d.with("mail_location=" + format + ":" + dir),   // Dovecot 2.3
-		d.with("mail_driver="+format, "mail_path="+dir), // 2.4
-		d.with("namespace/inbox/location=" + format + ":" + dir),
+		d.with("mail_location=" + u.Location(format, dir)), // Dovecot 2.3
+		d.with("mail_driver="+format, "mail_path="+dir),    // 2.4
+		d.with("namespace/inbox/location=" + u.Location(format, dir)),
 		d.with("namespace/inbox/mail_driver="+format, "namespace/inbox/mail_path="+dir),
 	})
 	if err != nil {

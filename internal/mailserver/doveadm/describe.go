@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailserver/dovecot"
 )
@@ -110,6 +111,9 @@ func (s *Server) describe(ctx context.Context, name string) (*User, error) {
 		return nil, err
 	}
 	m.Inbox, m.Root = d.inbox, d.top()
+	if m.Format == "" {
+		m.SetDetected(detectFormat(m))
+	}
 	return &User{Runner: d, Mailbox: m}, nil
 }
 
@@ -164,4 +168,17 @@ func (s *Server) checkLoaded(ctx context.Context, u *User) error {
 		}
 	}
 	return nil
+}
+
+// detectFormat follows Dovecot, for settings that name no format.
+func detectFormat(m *dovecot.Mailbox) string {
+	switch {
+	case isDbox(m.Inbox) && exists(filepath.Join(m.Root, maildir.MdboxStorage)):
+		return "mdbox"
+	case isDbox(m.Inbox):
+		return "sdbox"
+	case isDirectory(m.Inbox) || !exists(m.Inbox):
+		return "maildir"
+	}
+	return "mbox"
 }

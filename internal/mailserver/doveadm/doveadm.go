@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"pillarbox/internal/host/mountpoint"
-	"pillarbox/internal/mailserver/dovecot"
 )
 
 // Runner runs commands on one mail location.
@@ -158,31 +157,19 @@ func firstServing(ctx context.Context, dir string, candidates []Runner) (Runner,
 	return Runner{}, first
 }
 
-// Live finds the user of the running Dovecot whose inbox is in dir, which is at or below an account.
-func Live(ctx context.Context, conf, account, dir string) (Runner, error) {
-	var options []string
-	if conf != "" {
-		options = []string{"-c", conf}
-	}
-	var candidates []Runner
-	for _, user := range dovecot.UserNames(account) {
-		if strings.ContainsAny(user, "*?") {
-			return Runner{}, errPattern
-		}
-		candidates = append(candidates, Runner{options: options, user: []string{"-u", user}})
-	}
-	return firstServing(ctx, dir, candidates)
-}
-
 // OnCopy reads a copy as its owner. It ignores the site's configuration, in which the user
 // database could replace the location.
-func OnCopy(ctx context.Context, format, dir string, owner *syscall.Credential) (Runner, error) {
+func OnCopy(ctx context.Context, format, dir string, names Namespace, owner *syscall.Credential) (Runner, error) {
+	encoding, utf8 := "", "no"
+	if names.utf8 {
+		encoding, utf8 = ":UTF-8", "yes"
+	}
 	with := func(user []string, settings ...string) Runner {
 		d := Runner{options: []string{"-O"}, user: user, owner: owner, env: []string{"USER=restore", "HOME=" + dir}}
 		return d.with(append(settings, "stats_writer_socket_path=", "first_valid_uid=1")...)
 	}
 	return firstServing(ctx, dir, []Runner{
-		with(nil, "mail_location="+format+":"+dir, "mail_plugins=zlib"),                                             // Dovecot 2.3
-		with([]string{"--no-userdb-lookup"}, "mail_driver="+format, "mail_path="+dir, "mail_plugins=mail_compress"), // 2.4
+		with(nil, "mail_location="+format+":"+dir+encoding, "mail_plugins=zlib"),                                                               // Dovecot 2.3
+		with([]string{"--no-userdb-lookup"}, "mail_driver="+format, "mail_path="+dir, "mailbox_list_utf8="+utf8, "mail_plugins=mail_compress"), // 2.4
 	})
 }

@@ -29,12 +29,10 @@ type IndexEntry struct {
 // MdboxIndex reads the index in a folder's directory, and no message. The result is by UID.
 // The directory must have no cache, whose text could pass for entries.
 func (d Runner) MdboxIndex(ctx context.Context, dir string) (map[json.Number]IndexEntry, error) {
-	var out strings.Builder
-	d.user = nil
-	err := d.run(ctx, &out, "flow", "dump -t index", dir)
+	dump, err := d.dump(ctx, dir)
 	entries := map[json.Number]IndexEntry{}
 	var uid json.Number
-	for line := range strings.Lines(out.String()) {
+	for line := range strings.Lines(dump) {
 		e := entries[uid]
 		switch words := strings.Fields(line); {
 		case len(words) < 4:

@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 )
 
 // Map is the index of an mdbox's storage. It numbers the stored messages from 1.
@@ -42,13 +41,11 @@ var (
 // MdboxMap reads the map in a storage directory. It opens no folder, so it starts no rebuild.
 // A missing or damaged map is empty.
 func (d Runner) MdboxMap(ctx context.Context, storage string) (Map, error) {
-	var out strings.Builder
-	d.user = nil
-	err := d.run(ctx, &out, "flow", "dump -t index", storage)
+	dump, err := d.dump(ctx, storage)
 	if exit, failed := errors.AsType[*exec.ExitError](err); failed && exit.Exited() {
 		return Map{}, nil
 	}
-	return parseMap(out.String()), err
+	return parseMap(dump), err
 }
 
 func parseMap(dump string) (m Map) {

@@ -138,7 +138,8 @@ func (u *User) CheckLayout(ctx context.Context, locations []Location) error {
 	used := func(dir string) bool {
 		return slices.ContainsFunc(locations, func(l Location) bool { return l.has(dir) })
 	}
-	if len(locations) == 0 || used(u.inbox) {
+	isRoot := func(l Location) bool { return l.Path == u.Root && l.Dbox == u.IsDbox() }
+	if len(locations) == 0 || used(u.inbox) || slices.ContainsFunc(locations, isRoot) {
 		return nil
 	}
 	names, err := u.folders(ctx)

@@ -114,24 +114,37 @@ func (m *Mailbox) strictest(task Task) trait {
 }
 
 func (m *Mailbox) add(setting string, w ways) {
-	if w == unlisted && m.IsDbox() { // a restore cannot stage such files as a Maildir
+	if w == unlisted && m.Format != "maildir" && m.Format != "" { // a restore cannot stage such files as a Maildir
 		w = unlistedDbox
 	}
 	m.traits = append(m.traits, trait{setting, w})
 }
 
-func (m *Mailbox) addLocationTraits(location map[string]option) {
-	switch {
-	case m.IsDbox():
-		m.add(location["driver"].setting, ownEncoding)
-	case m.Format != "maildir" && m.Format != "":
-		m.add(location["driver"].setting, unlistedDbox)
+// SetDetected records the format that Dovecot has found, because no setting names one.
+func (m *Mailbox) SetDetected(format string) {
+	m.Format = format
+	if m.IsDbox() && m.Layout == MaildirPlus {
+		m.Layout = Nested
 	}
+	m.addFormatTrait(format + ", which Dovecot has detected")
+}
+
+func (m *Mailbox) addFormatTrait(setting string) {
+	switch {
+	case m.IsDbox(), m.Format == "mbox":
+		m.add(setting, ownEncoding)
+	case m.Format != "maildir" && m.Format != "":
+		m.add(setting, unlistedDbox)
+	}
+}
+
+func (m *Mailbox) addLocationTraits(location map[string]option) {
+	m.addFormatTrait(location["driver"].setting)
 	for _, name := range slices.Sorted(maps.Keys(location)) {
 		o := location[name]
 		switch {
 		case slices.Contains(harmlessOptions, name):
-		case name == "INBOX" && m.Inbox == m.Root:
+		case name == "INBOX" && (m.Inbox == m.Root || m.Format == "mbox"):
 		case name == "LAYOUT" && m.Layout == MaildirPlus && !m.IsDbox():
 		case name == "LAYOUT" && m.Layout == Nested:
 			m.add(o.setting, nestedFolders)

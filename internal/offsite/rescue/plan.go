@@ -2,12 +2,15 @@ package rescue
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
 
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
+	"pillarbox/internal/mailserver/dovecot"
 )
 
 // runSteps adds files to the target, whose owner locate has established. After a refusal, they count as failed.
@@ -28,11 +31,31 @@ func (a *account) mergeMissing(ctx context.Context) error {
 	if len(a.missing) == 0 {
 		return a.confirm(ctx)
 	}
+	if err := a.checkWay(ctx); err != nil {
+		a.unsaved = append(a.unsaved, a.missing...)
+		a.fail(a.target.path(), fmt.Errorf("%w; its missing messages are among the saved files, so add them with 'pillarbox import'", err), false)
+		return nil
+	}
 	err := a.runSteps(ctx, a.missing, merge.Steps{Apply: a.deliverMissing, Confirm: a.confirm})
 	for _, file := range a.delivered {
 		a.note(&a.report.Delivered, file)
 	}
 	return err
+}
+
+// checkWay fails if only Dovecot may add mail to the live account. A rescue writes past the mount, and cannot use doveadm.
+func (a *account) checkWay(ctx context.Context) error {
+	if a.opt.Mount == "" {
+		return nil
+	}
+	u, way, err := a.dovecot.Open(ctx, path.Join(a.opt.Mount, a.target.path()), dovecot.ReturnMail)
+	if refusal, is := errors.AsType[dovecot.Refusal](err); is {
+		return refusal
+	}
+	if err == nil && way != dovecot.Files { // the confirmation reports a Dovecot that fails
+		return fmt.Errorf("a rescue does not support Dovecot's setting %s", u.Why(dovecot.ReturnMail))
+	}
+	return nil
 }
 
 // confirm counts the messages that Dovecot cannot read as failed, including those of an earlier rescue.

@@ -14,6 +14,7 @@ import (
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/snapshot"
 	"pillarbox/internal/mailserver/doveadm"
+	"pillarbox/internal/mailserver/dovecot"
 )
 
 // dboxMerge adds the missing messages of an sdbox or mdbox with 'doveadm import'. Only Dovecot
@@ -27,7 +28,7 @@ type dboxMerge struct {
 	doubt    error           // why nothing may be added
 	gone     bool            // there is no live box, and doveadm must not create one
 
-	live  doveadm.Runner
+	live  *doveadm.User     // nil if the box is gone
 	names doveadm.Namespace // of live
 	locks []*os.File        // for doveadm
 
@@ -82,18 +83,14 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 		return fmt.Errorf("for the %s in %q, --to must be a folder's name", d.box.Format, d.box.Path)
 	}
 	if !d.gone {
-		d.live, err = doveadm.Live(ctx, d.DovecotConf, d.snapshot.Path, d.box.Path)
-	}
-	if err != nil {
-		return d.byHand(fmt.Errorf("%w; Dovecot must run on this host and use this format for the account, and may need --dovecot-conf", err))
-	}
-	if !d.gone {
-		if d.names, err = d.live.Namespace(ctx); err != nil {
+		if err := d.findUser(ctx); err != nil {
 			return d.byHand(err)
 		}
 	}
 	return doveadm.WithTempDir(d.r.opt.Log, func(temp string, lock *os.File) error {
-		d.live.Locks = append(d.locks, lock)
+		if !d.gone {
+			d.live.Locks = append(d.locks, lock)
+		}
 		old, err := d.stageAndList(ctx, rd, temp)
 		if err != nil {
 			return err
@@ -102,13 +99,29 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 	})
 }
 
+// findUser fails unless the box is the mail location of a Dovecot user, in a layout that a merge knows.
+func (d *dboxMerge) findUser(ctx context.Context) (err error) {
+	d.live, err = d.seq.User(ctx, d.snapshot.Path)
+	if err == nil && (d.live.Root != d.box.Path || !d.live.IsDbox()) {
+		err = fmt.Errorf("the user's mail is in %q now", d.live.Root)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; Dovecot must run on this host and use this format for the account, and may need --dovecot-conf", err)
+	}
+	if _, err := d.live.Way(dovecot.ReturnMail); err != nil {
+		return err
+	}
+	d.names, err = d.live.Namespace()
+	return err
+}
+
 func (d *dboxMerge) byHand(cause error) error {
 	return fmt.Errorf("cannot merge the %s in %q: %w. To merge it by hand, restore a copy of the account with --account and --to DIR, and run: "+
 		"doveadm import -u USER %[1]s:DIR%[4]s Restored all", d.box.Format, d.box.Path, cause, strings.TrimPrefix(d.box.Path, d.snapshot.Path))
 }
 
 func (d *dboxMerge) pathOf(folder string) string {
-	return filepath.Join(d.box.Path, maildir.DboxFolders, maildir.EncodeName(folder))
+	return filepath.Join(d.box.Path, maildir.DboxFolders, d.names.Stored(folder))
 }
 
 func (d *dboxMerge) sdboxFileOf(m doveadm.Row) string {

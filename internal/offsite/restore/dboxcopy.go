@@ -209,7 +209,7 @@ func (d *dboxMerge) stage(ctx context.Context, wanted map[string]bool) error {
 	if err := errors.Join(err, os.Chmod(d.dir, 0o700), os.Chmod(temp, 0o711)); err != nil {
 		return err
 	}
-	if d.staged, err = doveadm.OnCopy(ctx, d.box.Format, d.dir, owner); err != nil {
+	if d.staged, err = doveadm.OnCopy(ctx, d.box.Format, d.dir, d.names, owner); err != nil {
 		return d.byHand(fmt.Errorf("%w; the account's owner must be able to enter $TMPDIR", err))
 	} else if lacksIndex && wanted == nil {
 		return d.rebuildCopy(ctx)

@@ -71,7 +71,7 @@ func (p *dboxPlan) importFolder(ctx context.Context, f *dboxFolder) error {
 		if err := p.source.Read(ctx, batch); err != nil { // a purge may have removed an attachment since the check
 			return err
 		}
-		if _, err := p.live.Run(ctx, "import", append([]string{p.box.Format + ":" + p.dir, parent}, doveadm.Query(batch)...)...); err != nil {
+		if _, err := p.live.Run(ctx, "import", append([]string{p.live.Location(p.box.Format, p.dir), parent}, doveadm.Query(batch)...)...); err != nil {
 			return err
 		}
 	}

@@ -133,7 +133,7 @@ func (p *dboxPlan) check(ctx context.Context) error {
 	if err := p.snapshot.CheckEncryption(ctx, p.Mount, p.snapshot.Path); err != nil {
 		return err
 	}
-	err := p.seq.DovecotQuotas(ctx, p.live).CheckRoom(p.mail)
+	err := p.seq.DovecotQuotas(ctx, p.live.Runner).CheckRoom(p.mail)
 	if err != nil {
 		return err
 	}

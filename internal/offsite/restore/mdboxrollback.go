@@ -153,7 +153,7 @@ func (d *dboxMerge) dropRebuiltCopy(ctx context.Context, m mdbox.Double) error {
 	if err != nil || len(copies) < 2 {
 		return err
 	}
-	drop := slices.IndexFunc(copies, func(c doveadm.Row) bool { return maildir.EncodeName(d.names.Plain(c.Folder)) == m.Folder })
+	drop := slices.IndexFunc(copies, func(c doveadm.Row) bool { return d.names.Stored(d.names.Plain(c.Folder)) == m.Folder })
 	for i := 1; i < len(copies); i++ {
 		if copies[i].FolderGUID == copies[i-1].FolderGUID {
 			drop = i - 1

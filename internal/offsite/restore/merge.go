@@ -283,7 +283,9 @@ func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, s *snapsh
 		}
 	}
 	// In doubt, only an account that lacks nothing passes, as one does after its restore.
-	files, err := c.PlanMerge(ctx, m.seq, m.options())
+	opt := m.options()
+	opt.Locks = locks
+	files, err := c.PlanMerge(ctx, m.seq, opt)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailrestore/snapshot"
 	"pillarbox/internal/mailrestore/trash"
+	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
 )
@@ -37,6 +38,10 @@ func (m *merger) rollBack(ctx context.Context, rd *reader, e rootEntry, s *snaps
 		return fault.Usage.Errorf("%q lies inside the account %q; give an account or a domain", m.Mount.Path, s.Path)
 	} else if doubt := m.doubtAbout(s); doubt != nil {
 		return doubt
+	}
+	_, _, err := m.seq.Open(ctx, s.Path, dovecot.RollBack) // the confirmation reports a Dovecot that fails
+	if refusal, is := errors.AsType[dovecot.Refusal](err); is {
+		return refusal
 	}
 	live := *m.Mount
 	live.Path = s.Path
