@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/ops/erase"
 )
 
@@ -18,17 +19,20 @@ func eraseCommand() *cli.Command {
 	flags := func(more ...cli.Flag) []cli.Flag {
 		return append(more, &cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys of the backups (default: the one that has written them)"}, formatFlag())
 	}
+	dovecotConf := func() cli.Flag {
+		return &cli.StringFlag{Name: "dovecot-conf", Usage: "configuration `FILE` for doveadm, which says what Dovecot keeps outside the account"}
+	}
 	return &cli.Command{
 		Name: "erase", Usage: "remove an account or a domain from the store, the trash and the backups", ArgsUsage: "PATH",
 		Description: "PATH need not exist any more. The command also erases the removed accounts that had this path, and refuses under a hold. " +
 			"Restores leave the accounts out at once. The backup job deletes them after three days; until then, you can cancel the erasure and restore them. " +
 			"Run it on a host that can write to the backup location.",
-		Flags:  flags(&cli.BoolFlag{Name: "yes", Usage: "do not ask for confirmation"}, &cli.BoolFlag{Name: "dry-run", Usage: "only list the accounts"}),
+		Flags:  flags(&cli.BoolFlag{Name: "yes", Usage: "do not ask for confirmation"}, &cli.BoolFlag{Name: "dry-run", Usage: "only list the accounts"}, dovecotConf()),
 		Action: onEraseTarget(runErase),
 		Subcommands: []*cli.Command{
 			{
 				Name: "report", Usage: "show where the mail of an erased path is gone, and where it may remain", ArgsUsage: "PATH",
-				Flags: flags(), Action: onEraseTarget(showErasure),
+				Flags: flags(dovecotConf()), Action: onEraseTarget(showErasure),
 			},
 			{
 				Name: "cancel", Usage: "keep an erased account in the backups, and let restores return it", ArgsUsage: "PATH",
@@ -50,7 +54,7 @@ func onEraseTarget(run func(*cli.Context, erase.Target) error) cli.ActionFunc {
 		}
 		defer m.Close()
 		defer interruptible(c)()
-		return run(c, erase.Target{Mount: m, KeyFile: c.String("key-file")})
+		return run(c, erase.Target{Mount: m, KeyFile: c.String("key-file"), Dovecot: &doveadm.Server{Conf: c.String("dovecot-conf")}})
 	})
 }
 
@@ -77,6 +81,7 @@ func runErase(c *cli.Context, t erase.Target) error {
 	if err := plan.Run(c.Context, confirmed); err != nil {
 		return err
 	}
+	t.Accounts = plan.Accounts
 	return showErasure(c, t)
 }
 

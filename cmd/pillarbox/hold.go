@@ -14,6 +14,7 @@ import (
 	"pillarbox/internal/core/discard"
 	"pillarbox/internal/core/units"
 	"pillarbox/internal/mailrestore/trash"
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/objstore"
 )
 
@@ -24,6 +25,7 @@ func holdCommand() *cli.Command {
 			{
 				Name: "set", Usage: "set or change the hold of a domain or an account", ArgsUsage: "PATH",
 				Flags: adminFlags(shortenNowFlag(),
+					&cli.StringFlag{Name: "dovecot-conf", Usage: "configuration `FILE` for doveadm, which says whether mail lies outside the path"},
 					&cli.StringFlag{Name: "keep", Usage: "keep mail for this `DURATION` after its deletion, such as 90d or 7y"},
 					&cli.StringFlag{Name: "until", Usage: "keep all mail until `TIME`, such as 2040-01-31"},
 					&cli.BoolFlag{Name: "lock", Usage: "allow only extensions of the hold; this is irreversible"}),
@@ -43,7 +45,8 @@ func holdCommand() *cli.Command {
 			}),
 			{
 				Name: "export", Usage: "copy live and deleted mail into a new directory, with hashes", ArgsUsage: "PATH DIR",
-				Flags: adminFlags(), Action: withRules(exportHold, "PATH", "DIR"),
+				Flags:  adminFlags(&cli.StringFlag{Name: "dovecot-conf", Usage: "configuration `FILE` for doveadm, which decrypts messages"}),
+				Action: withRules(exportHold, "PATH", "DIR"),
 			},
 		},
 	}
@@ -82,8 +85,9 @@ func setHold(c *cli.Context, s *admin.Store) error {
 	if err != nil {
 		return err
 	}
+	dovecot := &doveadm.Server{Conf: c.String("dovecot-conf")}
 	notice := func(text string) error { return warn(c.App.ErrWriter, text) }
-	if err := countingFiles("protecting", func(visited func()) error { return s.SetHold(c.Context, h, ruleOptions(c), visited, notice) }); err != nil {
+	if err := countingFiles("protecting", func(visited func()) error { return s.SetHold(c.Context, h, ruleOptions(c), dovecot, visited, notice) }); err != nil {
 		return err
 	}
 	return showHolds(c, s.HoldsInMap)
@@ -123,7 +127,7 @@ func removeHold(c *cli.Context, s *admin.Store) error {
 func exportHold(c *cli.Context, s *admin.Store) error {
 	var done trash.Exported
 	err := countingFiles("exporting", func(visited func()) (err error) {
-		done, err = s.ExportHold(c.Context, c.Args().Get(1), visited)
+		done, err = s.ExportHold(c.Context, c.Args().Get(1), &doveadm.Server{Conf: c.String("dovecot-conf")}, visited)
 		return err
 	})
 	if err != nil {

@@ -126,11 +126,7 @@ func (s backedUpSite) restoresFolder(t *testing.T, l mailLayout) {
 	expungeAll(t, c, folder, 10)
 	s.restore(t, "restored 10 messages", conf, "--to", "Restored", u.home)
 	s.restore(t, "restored 0 messages", conf, "--to", "Restored", u.home)
-	flags := []imap.Flag{imap.FlagFlagged}
-	if !strings.Contains(l.location, "CONTROL") {
-		flags = append(flags, "Tax")
-	}
-	u.wantTen(t, l.restored, "a restore to another folder", flags...)
+	u.wantTen(t, l.restored, "a restore to another folder", "Tax", imap.FlagFlagged)
 	cleanLog(t, u.log, newUIDWarning, "Error:", "Corrupted", "Panic:", "Fatal:")
 	if strings.Contains(l.location, "dbox") {
 		s.refuse(t, "doveadm import -u USER", "--dovecot-conf", s.base+"/missing.conf", u.home)

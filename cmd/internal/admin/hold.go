@@ -12,6 +12,7 @@ import (
 	"pillarbox/internal/core/wait"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/trash"
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/monitoring/health"
 	"pillarbox/internal/ops/adminapi"
 	"pillarbox/mon/monapi"
@@ -92,7 +93,7 @@ func below(dir string, paths []string) []string {
 }
 
 // SetHold holds the selected path. It returns when every leader enforces the hold.
-func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, progress func(), warn func(string) error) error {
+func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, dovecot *doveadm.Server, progress func(), warn func(string) error) error {
 	cm, err := s.Map(ctx)
 	if err != nil {
 		return err
@@ -127,7 +128,7 @@ func (s *Store) SetHold(ctx context.Context, h Hold, opt RuleOptions, progress f
 	}
 	var gaps trash.Gaps
 	if err = s.awaitOSDEpoch(ctx, done.Epoch); err == nil {
-		gaps, err = m.MarkHeld(ctx, progress)
+		gaps, err = m.MarkHeld(ctx, dovecot, progress)
 	}
 	if err := warnOfGaps(gaps, warn); err != nil {
 		return err
@@ -211,7 +212,7 @@ func (s *Store) RemoveHold(ctx context.Context) error {
 }
 
 // ExportHold copies the live and deleted mail of the selected path into a new directory.
-func (s *Store) ExportHold(ctx context.Context, dir string, progress func()) (trash.Exported, error) {
+func (s *Store) ExportHold(ctx context.Context, dir string, dovecot *doveadm.Server, progress func()) (trash.Exported, error) {
 	at, err := s.place()
 	if err == nil {
 		_, err = monapi.HoldExport.Call(ctx, s.Command, monapi.HoldPath{Path: at.inStore()})
@@ -224,7 +225,7 @@ func (s *Store) ExportHold(ctx context.Context, dir string, progress func()) (tr
 		return trash.Exported{}, err
 	}
 	defer m.Close()
-	return m.Export(ctx, dir, progress)
+	return m.Export(ctx, dir, dovecot, progress)
 }
 
 // ReleaseLost releases the files that health lists as lost from all holds, and returns their inodes.

@@ -17,6 +17,7 @@ import (
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/mailserver/dovecot"
+	"pillarbox/objstore"
 )
 
 // With dovecot.ThroughDoveadm, a plan compares files as always, because Dovecot keeps a message's unique name.
@@ -64,7 +65,7 @@ func (p *Plan) imports(dir string) bool { return p.way == dovecot.ThroughDoveadm
 
 // chooseWay refuses a plan that Dovecot's settings do not allow, and finds the folders of the messages that it must import.
 func (p *Plan) chooseWay(ctx context.Context) error {
-	if len(p.mail()) == 0 && !slices.ContainsFunc(p.newDirs(ctx), (*Dir).IsMaildir) {
+	if !p.concernsMail(ctx) {
 		return nil
 	}
 	if err := p.open(ctx); err != nil || p.way == dovecot.Files {
@@ -92,6 +93,16 @@ func (p *Plan) chooseWay(ctx context.Context) error {
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// concernsMail reports whether the plan adds mail or folders, or may miss some: an mbox has lost mail although no file is missing.
+// A file that the admin has named returns in any layout.
+func (p *Plan) concernsMail(ctx context.Context) bool {
+	if len(p.mail()) > 0 || slices.ContainsFunc(p.newDirs(ctx), (*Dir).IsMaildir) {
+		return true
+	}
+	mayBeMbox := func(j *job) bool { return j.err == nil && j.Path() != p.Path && !p.AllFiles }
+	return p.Tree.Volume != objstore.RootVolume && (slices.ContainsFunc(p.jobs, mayBeMbox) || p.Path == p.Account && !p.AllFiles && !p.Tree.HasIndexes)
 }
 
 // planImport fails with unix.EEXIST if the folder shows the message. Dovecot may have given its file another name.

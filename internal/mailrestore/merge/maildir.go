@@ -56,13 +56,16 @@ func (f Folder) WithTree() (Folder, error) {
 }
 
 // Account returns the account that receives the messages of another.
-func (f Folder) Account(source string) string {
-	for dir := f.path; len(dir) > 1; dir = filepath.Dir(dir) {
+func (f Folder) Account(source string) string { return cmp.Or(AccountOf(f.path), source) }
+
+// AccountOf returns the live account that a path lies in, or "".
+func AccountOf(path string) string {
+	for dir := path; len(dir) > 1; dir = filepath.Dir(dir) {
 		if ino, err := InodeOf(dir); err == nil && ino.IsVolumeRoot() {
 			return dir
 		}
 	}
-	return source
+	return ""
 }
 
 // Name returns the folder's IMAP name, or "" for a path.

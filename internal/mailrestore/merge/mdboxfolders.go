@@ -56,7 +56,9 @@ func (p *Plan) planMdboxFolder(ctx context.Context, d *Dir, taken bool) error {
 	switch log := d.controlFile(maildir.IndexLogFile); {
 	case err != nil:
 		return fmt.Errorf("read the index in %q: %w", d.Path, err)
-	case deleted || d.ByServer: // it returns empty
+	case (deleted || d.ByServer) && Exists(storage, ".") && !p.inClosed(storage):
+		p.heldBack[d] = errors.New(NoteMdbox)
+	case deleted || d.ByServer: // it returns empty, as a part of its account
 		p.Note(NoteMdbox)
 	case log == nil || log.isLive():
 	case taken || Exists(d.Path, ".") && !onmount.IsUnfinished(d.Path, d.Attr):

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -18,6 +19,7 @@ import (
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailrestore/onmount"
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/objstore"
 )
 
@@ -51,11 +53,15 @@ type Gaps struct {
 }
 
 // MarkHeld write-protects the existing messages below a held path.
-func (m *Mount) MarkHeld(ctx context.Context, progress func()) (Gaps, error) {
+func (m *Mount) MarkHeld(ctx context.Context, dovecot *doveadm.Server, progress func()) (Gaps, error) {
 	g := &Gaps{}
 	w := liveWalk{Mount: m, unopened: g.markUnopened}
 	// The mark on an account's top fails unless its leader enforces the hold.
-	w.account = func(top *os.File) error { return errors.Join(markHeld(top), top.Sync()) }
+	var accounts []string
+	w.account = func(top *os.File) error {
+		accounts = append(accounts, top.Name())
+		return errors.Join(markHeld(top), top.Sync())
+	}
 	w.file = func(f *os.File) error { progress(); return g.mark(f) }
 	w.link = func(path string) {
 		if to, err := filepath.EvalSymlinks(path); err == nil && !mountpoint.Within(to, m.Path) {
@@ -64,6 +70,17 @@ func (m *Mount) MarkHeld(ctx context.Context, progress func()) (Gaps, error) {
 	}
 	if err := w.run(ctx, m.Path); err != nil {
 		return *g, err
+	}
+	for _, account := range accounts {
+		parts, err := dovecot.Outside(ctx, account, m.Path)
+		if err != nil {
+			return *g, fmt.Errorf("ask Dovecot where the mail of %q is: %w", account, err)
+		}
+		for _, part := range parts {
+			if part.IsMail && !slices.Contains(g.Uncovered, part.Path) {
+				g.Uncovered = append(g.Uncovered, part.Path)
+			}
+		}
 	}
 	root, _, err := m.rootTree(ctx)
 	if err != nil {

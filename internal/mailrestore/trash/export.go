@@ -16,10 +16,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailrestore/onmount"
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/ops/audit"
 	"pillarbox/objstore/fault"
 )
@@ -38,14 +40,16 @@ type export struct {
 	dir        string
 	root       *os.Root // of dir; the export's paths can be longer than a system call accepts
 	sums       strings.Builder
-	unreadable []string // a line for each file
+	unreadable []string             // a line for each file
+	encoded    map[string][]encoded // by account
+	dovecot    *doveadm.Server
 	progress   func()
 }
 
 // Export copies the live and deleted files below the path into a new directory. It writes
 // SHA256SUMS last, and only if the export is complete. If files are unreadable, it copies the
 // others, writes UNREADABLE and SHA256SUMS.partial, and fails.
-func (m *Mount) Export(ctx context.Context, dir string, progress func()) (_ Exported, err error) {
+func (m *Mount) Export(ctx context.Context, dir string, dovecot *doveadm.Server, progress func()) (_ Exported, err error) {
 	if dir, err = mountpoint.Resolve(dir); err != nil {
 		return Exported{}, err
 	}
@@ -66,7 +70,7 @@ func (m *Mount) Export(ctx context.Context, dir string, progress func()) (_ Expo
 		return Exported{}, err
 	}
 	defer func() { _ = root.Close() }() // run syncs the files
-	x := &export{m: m, dir: dir, root: root, progress: progress}
+	x := &export{m: m, dir: dir, root: root, encoded: map[string][]encoded{}, dovecot: dovecot, progress: progress}
 	if err = x.run(ctx); err != nil {
 		err = fmt.Errorf("the export is incomplete; remove %s and repeat it: %w", dir, err)
 	} else if len(x.unreadable) > 0 {
@@ -83,6 +87,9 @@ func (x *export) run(ctx context.Context) error {
 	}
 	// The trash comes second, because it receives what was deleted meanwhile.
 	if err := x.m.eachTree(ctx, func(t *tree) error { return x.addTrash(ctx, t) }); err != nil {
+		return err
+	}
+	if err := x.addEncoded(ctx, x.dovecot); err != nil {
 		return err
 	}
 	dir, err := os.Open(x.dir)
@@ -114,7 +121,8 @@ func (x *export) addLive(f *os.File) error {
 	if err != nil {
 		return err
 	}
-	return x.add("live", &x.Live, f.Name(), st.ModTime(), func(w io.Writer) error { _, err := io.Copy(w, f); return err })
+	account := func() string { return merge.AccountOf(f.Name()) }
+	return x.add("live", &x.Live, account, f.Name(), "", st.ModTime(), func(w io.Writer) error { _, err := io.Copy(w, f); return err })
 }
 
 func (x *export) addTrash(ctx context.Context, t *tree) error {
@@ -127,7 +135,8 @@ func (x *export) addTrash(ctx context.Context, t *tree) error {
 			continue
 		}
 		entry := fmt.Sprintf("%s-%d", time.Unix(0, f.Deleted).UTC().Format("20060102T150405.000000000Z"), uint64(f.Ino))
-		if err := x.add("deleted", &x.Deleted, filepath.Join(f.Path(), entry), time.Unix(0, f.Attr.Mtime), func(w io.Writer) error { return f.Offer().ReadRange(ctx, w, 0, f.Attr.Size) }); err != nil {
+		account := func() string { return t.Top.Path }
+		if err := x.add("deleted", &x.Deleted, account, f.Path(), entry, time.Unix(0, f.Attr.Mtime), func(w io.Writer) error { return f.Offer().ReadRange(ctx, w, 0, f.Attr.Size) }); err != nil {
 			return err
 		}
 		if err := context.Cause(ctx); err != nil {
@@ -140,36 +149,49 @@ func (x *export) addTrash(ctx context.Context, t *tree) error {
 // sumEscaper escapes a name as sha256sum does.
 var sumEscaper = strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`)
 
-func (x *export) add(part string, count *int, path string, mtime time.Time, fill func(io.Writer) error) error {
-	name := filepath.Join(part, strings.TrimPrefix(path, x.m.Root()))
-	if err := x.root.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+// add copies a file of the store. Entry tells apart the deleted files of one path.
+func (x *export) add(part string, count *int, account func() string, path, entry string, mtime time.Time, fill func(io.Writer) error) error {
+	name := filepath.Join(part, strings.TrimPrefix(path, x.m.Root()), entry)
+	written, err := x.write(name, filepath.Join(path, entry), mtime, fill)
+	if !written {
 		return err
+	}
+	*count++
+	if !maildir.IsMaildirMessage(filepath.Base(filepath.Dir(path)), filepath.Base(path)) {
+		return nil
+	}
+	return x.addText(account, name, mtime)
+}
+
+// write creates a file of the export, and notes its checksum. Path names its source.
+func (x *export) write(name, path string, mtime time.Time, fill func(io.Writer) error) (written bool, _ error) {
+	if err := x.root.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+		return false, err
 	}
 	out, err := x.root.Create(name)
 	if err != nil {
-		return err
+		return false, err
 	}
 	sum := sha256.New()
 	sparse := &sparseWriter{file: out}
 	w := bufio.NewWriterSize(io.MultiWriter(sparse, sum), holeSize) // Flush repeats a write error
 	readErr := fill(struct{ io.Writer }{w})                         // without ReadFrom, which mixes read and write errors
 	if err := errors.Join(w.Flush(), out.Truncate(sparse.size), out.Close(), x.root.Chtimes(name, mtime, mtime)); err != nil {
-		return errors.Join(fmt.Errorf("copy %q: %w", path, err), x.root.Remove(name))
+		return false, errors.Join(fmt.Errorf("copy %q: %w", path, err), x.root.Remove(name))
 	}
 	if readErr != nil {
 		if !onmount.IsMissing(readErr) { // the walk looks for a missing file again
 			readErr = x.skip(path, readErr)
 		}
-		return errors.Join(readErr, x.root.Remove(name))
+		return false, errors.Join(readErr, x.root.Remove(name))
 	}
-	*count++
 	escaped := sumEscaper.Replace(name)
 	if escaped != name {
 		x.sums.WriteByte('\\')
 	}
 	fmt.Fprintf(&x.sums, "%x  %s\n", sum.Sum(nil), escaped)
 	x.progress()
-	return nil
+	return true, nil
 }
 
 // holeSize is the smallest run of zeros that an export leaves as a hole.

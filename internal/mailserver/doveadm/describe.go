@@ -65,7 +65,7 @@ func (s *Server) findAmong(ctx context.Context, account string, names []string) 
 		case mountpoint.Within(u.Root, account) || mountpoint.Within(u.Inbox, account):
 			return u, s.checkLoaded(ctx, u)
 		case len(customCommand()) > 0:
-			failure = dovecot.Refuse("Dovecot has the mail of %s in %q, and not in %q; its container must have the store at the same path as this host", name, u.Root, account)
+			failure = dovecot.Refuse("the mail of %s is in %q for Dovecot, and not in %q; its container must have the store at the same path as this host", name, u.Root, account)
 		case failure == errNoUser:
 			failure = errElsewhere
 		}

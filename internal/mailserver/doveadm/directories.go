@@ -15,7 +15,7 @@ import (
 )
 
 // ErrUnnamed means that a directory belongs to no folder that Dovecot has, or could have.
-var ErrUnnamed = errors.New("Dovecot has no name for the folder in this directory")
+var ErrUnnamed = errors.New("the name of the folder in this directory is unknown")
 
 // Stores reports whether a path lies in the user's own mail location.
 func (u *User) Stores(path string) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/host/mountpoint"
 )
 
 // MessagesPerImport limits how long Dovecot holds the locks that deliveries need.
@@ -131,4 +133,28 @@ func (u *User) confirmImport(ctx context.Context, folder string, first uint32, s
 		return fmt.Errorf("the mail is imported into %q, but Dovecot cannot fetch it: %w", folder, err)
 	}
 	return nil
+}
+
+// Decode calls fn with the name and the text of each message in a staged Maildir folder, as Dovecot reads it with
+// the user's plugins and keys. The Maildir must lie below the directory of Stage, which it leaves.
+func (u *User) Decode(ctx context.Context, dir string, fn func(name string, text io.Reader) error) error {
+	top, err := os.MkdirTemp(u.stage, "decode-")
+	if err != nil {
+		return err
+	}
+	if _, err := u.arrange(dir, top, "INBOX"); err != nil {
+		return err
+	}
+	inbox, err := mountpoint.Resolve(filepath.Join(top, "inbox"))
+	if err != nil {
+		return err
+	}
+	plain := *u
+	if u.Version != "2.3" {
+		plain.Runner = u.with("mailbox_list_layout=Maildir++", "mail_inbox_path="+inbox, "mail_index_path=", "mail_cache_path=", "mail_control_path=")
+	}
+	if plain.Runner, err = plain.AsImportSource(ctx, "maildir", inbox); err != nil {
+		return err
+	}
+	return plain.Fetch(ctx, "INBOX", nil, func(m Message, text io.Reader) error { return fn(m.GUID, text) })
 }

@@ -103,7 +103,12 @@ func (s *Server) describeAbsent(account string) *dovecot.Mailbox {
 		}
 	}
 	if s.isNamed() || len(s.settings.Lookups()) > 0 {
-		return s.settings.DescribeStopped(names[0])
+		m := s.settings.DescribeStopped(names[0])
+		if m.Home == "" || len(s.settings.Lookups()) > 0 && !mountpoint.Within(m.Home, account) {
+			m = s.settings.Describe(m.User, []dovecot.Field{{Name: "home", Value: account}})
+			m.Stopped = true
+		}
+		return m
 	}
 	return nil
 }

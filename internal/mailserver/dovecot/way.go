@@ -40,9 +40,10 @@ var (
 	harmless      = ways{Files, Files, Files, Files}
 	nestedFolders = ways{ThroughDoveadm, Files, Files, Files}
 	// A restore returns such files as they were.
-	ownEncoding     = ways{ThroughDoveadm, ThroughDoveadm, Files, Files}
-	unlisted        = ways{ThroughDoveadm, ThroughDoveadm, ThroughDoveadm, refused}
-	unlistedDbox    = ways{ThroughDoveadm, ThroughDoveadm, refused, refused}
+	ownEncoding = ways{ThroughDoveadm, ThroughDoveadm, Files, Files}
+	unlisted    = ways{ThroughDoveadm, ThroughDoveadm, ThroughDoveadm, refused}
+	// A restore cannot stage the files of another format as a Maildir.
+	unlistedFormat  = ways{ThroughDoveadm, ThroughDoveadm, refused, refused}
 	hiddenToDoveadm = ways{refused, refused, refused, refused}
 	// Doveadm would store plain text, or could not read the mail.
 	pluginHiddenToDoveadm = ways{refused, refused, Files, Files}
@@ -91,6 +92,8 @@ func (m *Mailbox) Way(task Task) (Way, error) {
 	switch way := strictest.ways[task]; {
 	case way == refused && task == RollBack:
 		return refused, Refuse("a rollback does not support Dovecot's setting %s; 'pillarbox restore' adds missing mail", strictest.setting)
+	case way == refused && task == ReturnMail:
+		return refused, Refuse("a restore cannot merge mail with Dovecot's setting %s; restore a copy of the account with 'pillarbox restore --account ACCOUNT --to DIR', and add its mail with 'doveadm import'", strictest.setting)
 	case way == refused:
 		return refused, Refuse("this command does not support Dovecot's setting %s", strictest.setting)
 	case way == ThroughDoveadm && m.Stopped:
@@ -114,8 +117,8 @@ func (m *Mailbox) strictest(task Task) trait {
 }
 
 func (m *Mailbox) add(setting string, w ways) {
-	if w == unlisted && m.Format != "maildir" && m.Format != "" { // a restore cannot stage such files as a Maildir
-		w = unlistedDbox
+	if w == unlisted && m.Format != "maildir" && m.Format != "" {
+		w = unlistedFormat
 	}
 	m.traits = append(m.traits, trait{setting, w})
 }
@@ -131,10 +134,10 @@ func (m *Mailbox) SetDetected(format string) {
 
 func (m *Mailbox) addFormatTrait(setting string) {
 	switch {
-	case m.IsDbox(), m.Format == "mbox":
+	case m.IsDbox():
 		m.add(setting, ownEncoding)
 	case m.Format != "maildir" && m.Format != "":
-		m.add(setting, unlistedDbox)
+		m.add(setting, unlistedFormat)
 	}
 }
 
@@ -144,7 +147,7 @@ func (m *Mailbox) addLocationTraits(location map[string]option) {
 		o := location[name]
 		switch {
 		case slices.Contains(harmlessOptions, name):
-		case name == "INBOX" && (m.Inbox == m.Root || m.Format == "mbox"):
+		case name == "INBOX" && m.Inbox == m.Root:
 		case name == "LAYOUT" && m.Layout == MaildirPlus && !m.IsDbox():
 		case name == "LAYOUT" && m.Layout == Nested:
 			m.add(o.setting, nestedFolders)

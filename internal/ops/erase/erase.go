@@ -20,6 +20,7 @@ import (
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailrestore/trash"
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/ops/adminapi"
 	"pillarbox/internal/ops/audit"
 	"pillarbox/objstore"
@@ -36,6 +37,10 @@ type Target struct {
 	*trash.Mount
 	KeyFile  string                  // for the backups; "" selects the one that has written them
 	Progress func(done, total int64) // counts backups
+
+	// A report asks Dovecot about Accounts, or about the path itself if there are none.
+	Dovecot  *doveadm.Server
+	Accounts []Account
 }
 
 func (t Target) process() adminapi.Target { return adminapi.Mount(t.Root()) }

@@ -76,6 +76,7 @@ func (t Target) Report(ctx context.Context) (*Report, error) {
 	if r.Places, err = t.storePlaces(ctx, records, last.Time); err != nil {
 		return nil, err
 	}
+	r.Places = append(r.Places, t.outsidePlaces(ctx)...)
 	for _, l := range locations {
 		r.Places = append(r.Places, l.place(ctx, records))
 	}

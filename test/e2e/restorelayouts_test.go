@@ -1,0 +1,95 @@
+package e2e
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/emersion/go-imap/v2"
+
+	"pillarbox/test/harness"
+)
+
+func TestRestoreThroughDoveadm(t *testing.T) {
+	harness.Long(t)
+	s := newBackedUpSiteWithTrash(t)
+	private, public := s.base+"/private.pem", s.base+"/public.pem"
+	must(t, 0, "openssl", "genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", private)
+	must(t, 0, "openssl", "pkey", "-in", private, "-pubout", "-out", public)
+	encrypted := "\nmail_plugins = quota zlib mail_crypt\nprotocol imap {\nmail_plugins = quota zlib mail_crypt\n}\nplugin {\nzlib_save = lz4\n" +
+		"mail_crypt_save_version = 2\nmail_crypt_global_private_key = <" + private + "\nmail_crypt_global_public_key = <" + public + "\n}"
+	for name, options := range map[string]string{
+		"index": "LAYOUT=index" + encrypted, "inbox": "INBOX=~/in", "control": "CONTROL=~/control:UTF-8", "utf8": "UTF-8",
+	} {
+		t.Run(name, func(t *testing.T) { s.restoresInLayout(t, options) })
+	}
+}
+
+// restoresInLayout loses a folder twice, and has it back from the trash and from a backup. A new folder has taken its first keyword letter.
+func (s backedUpSite) restoresInLayout(t *testing.T, options string) {
+	const folder = "Entwürfe"
+	u := newLayoutUser(t, s.site, "mail_location = maildir:~/Maildir:"+options)
+	conf := "--dovecot-conf=" + u.conf
+	c := u.login(t, u.name, nil)
+	fillFolder(t, c, folder)
+	u.doveadm(t, "flags", "add", "-u", u.name, `\Flagged`, "mailbox", folder, "all") // an IMAP session leaves flags unsynced
+	s.backUp(t)
+	at := time.Now().Format(time.RFC3339Nano)
+	lose := func() {
+		selectBox(t, c, "INBOX")
+		ok(t, "DELETE", c.Delete(folder).Wait())
+	}
+
+	lose()
+	if options != "UTF-8" {
+		setting, _, _ := strings.Cut(options, "=")
+		wantOutput(t, true, "setting "+setting, "rollback", "--yes", "--key-file", s.keys, "--from", s.base+"/backups", "--at", at, conf, u.home)
+	}
+	for range 2 {
+		harness.Run(t, "trash", "restore", conf, u.home)
+		u.wantTen(t, folder, "a restore from the trash", "Tax", imap.FlagFlagged)
+	}
+
+	lose()
+	s.restore(t, "would restore 10 messages", conf, "--dry-run", u.home)
+	s.restore(t, "restored 10 messages", conf, u.home)
+	s.restore(t, "restored 0 messages", conf, u.home)
+	u.wantTen(t, folder, "a restore from a backup", "Tax", imap.FlagFlagged)
+
+	lose()
+	const other = "Zurück"
+	ok(t, "CREATE", c.Create(other, nil).Wait())
+	ok(t, "APPEND", appendTo(c, other, []byte("Subject: first\r\n\r\nText.\r\n")))
+	u.doveadm(t, "flags", "add", "-u", u.name, "Paid", "mailbox", other, "all")
+	expungeAll(t, c, other, 1)
+	s.restore(t, "restored 10 messages", conf, "--to", other, u.home)
+	s.restore(t, "restored 0 messages", conf, "--to", other, u.home)
+	u.wantTen(t, other, "a restore to another folder", "Tax", imap.FlagFlagged)
+
+	held := s.base + "/held-" + u.name
+	harness.Run(t, "hold", "set", "--keep", "1d", conf, u.home)
+	harness.Run(t, "hold", "export", conf, u.home, held)
+	if texts := must(t, 0, "grep", "-rl", "--exclude=dovecot*", "Subject: invoice 7", held); !strings.Contains(texts, "/live/") || !strings.Contains(texts, "/deleted/") {
+		t.Errorf("the export has the text of a live and deleted message only in:\n%s", texts)
+	}
+
+	ok(t, "walking the account", filepath.Walk(u.home, func(path string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		if owner := info.Sys().(*syscall.Stat_t).Uid; owner != vmailID {
+			t.Errorf("%s belongs to %d", path, owner)
+		}
+		if part := filepath.Base(filepath.Dir(path)); strings.Contains(options, "mail_crypt") && (part == "cur" || part == "new") {
+			text, err := os.ReadFile(path)
+			if err != nil || !strings.HasPrefix(string(text), "CRYPTED") {
+				t.Errorf("%s is not encrypted: %v", path, err)
+			}
+		}
+		return nil
+	}))
+}
