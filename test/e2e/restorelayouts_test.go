@@ -38,7 +38,7 @@ func (s backedUpSite) restoresInLayout(t *testing.T, options string) {
 	fillFolder(t, c, folder)
 	u.doveadm(t, "flags", "add", "-u", u.name, `\Flagged`, "mailbox", folder, "all") // an IMAP session leaves flags unsynced
 	s.backUp(t)
-	at := time.Now().Format(time.RFC3339Nano)
+	at := "--at=" + time.Now().Format(time.RFC3339Nano)
 	lose := func() {
 		selectBox(t, c, "INBOX")
 		ok(t, "DELETE", c.Delete(folder).Wait())
@@ -47,7 +47,7 @@ func (s backedUpSite) restoresInLayout(t *testing.T, options string) {
 	lose()
 	if options != "UTF-8" {
 		setting, _, _ := strings.Cut(options, "=")
-		wantOutput(t, true, "setting "+setting, "rollback", "--yes", "--key-file", s.keys, "--from", s.base+"/backups", "--at", at, conf, u.home)
+		wantOutput(t, true, "setting "+setting, "rollback", "--yes", "--key-file", s.keys, "--from", s.base+"/backups", at, conf, u.home)
 	}
 	for range 2 {
 		harness.Run(t, "trash", "restore", conf, u.home)
@@ -55,9 +55,9 @@ func (s backedUpSite) restoresInLayout(t *testing.T, options string) {
 	}
 
 	lose()
-	s.restore(t, "would restore 10 messages", conf, "--dry-run", u.home)
-	s.restore(t, "restored 10 messages", conf, u.home)
-	s.restore(t, "restored 0 messages", conf, u.home)
+	s.restore(t, "would restore 10 messages", conf, at, "--dry-run", u.home)
+	s.restore(t, "restored 10 messages", conf, at, u.home)
+	s.restore(t, "restored 0 messages", conf, at, u.home)
 	u.wantTen(t, folder, "a restore from a backup", "Tax", imap.FlagFlagged)
 
 	lose()
@@ -66,8 +66,8 @@ func (s backedUpSite) restoresInLayout(t *testing.T, options string) {
 	ok(t, "APPEND", appendTo(c, other, []byte("Subject: first\r\n\r\nText.\r\n")))
 	u.doveadm(t, "flags", "add", "-u", u.name, "Paid", "mailbox", other, "all")
 	expungeAll(t, c, other, 1)
-	s.restore(t, "restored 10 messages", conf, "--to", other, u.home)
-	s.restore(t, "restored 0 messages", conf, "--to", other, u.home)
+	s.restore(t, "restored 10 messages", conf, at, "--to", other, u.home)
+	s.restore(t, "restored 0 messages", conf, at, "--to", other, u.home)
 	u.wantTen(t, other, "a restore to another folder", "Tax", imap.FlagFlagged)
 
 	held := s.base + "/held-" + u.name

@@ -83,6 +83,8 @@ func (p *Plan) chooseWay(ctx context.Context) error {
 		case j.err != nil:
 		case j.IsMessage() && p.imports(j.to.Path):
 			j.err = p.planImport(ctx, j, from, shown)
+		case j.Name == maildir.FolderMarkerFile && p.imports(j.Dir.Path): // Dovecot creates it with the folder
+			j.imported = &imported{}
 		case j.Dir.Removed() && p.imports(j.Dir.Path) && j.Dir.Path != p.user.Root:
 			j.err = fmt.Errorf("because of the setting %s, only messages return to a deleted folder", p.user.Why(dovecot.ReturnMail))
 		}
@@ -258,7 +260,7 @@ func (p *Plan) followFolder(ctx context.Context, d *Dir, name string) error {
 	}
 	d.Path = dir
 	for _, j := range p.jobs {
-		if j.imported != nil && j.Folder() == d {
+		if j.imported != nil && j.IsMessage() && j.Folder() == d {
 			j.to = p.folderAt(ctx, &folder{Path: dir, top: j.to.top})
 		}
 	}
@@ -301,7 +303,7 @@ func (p *Plan) createImported(ctx context.Context, d *Dir) error {
 // importMessages has Dovecot add messages, and read them again.
 func (p *Plan) importMessages(ctx context.Context, jobs []*job) {
 	groups := map[imported][]*job{}
-	for _, j := range jobs {
+	for _, j := range mailOf(jobs) {
 		groups[*j.imported] = append(groups[*j.imported], j)
 	}
 	for to, group := range groups {

@@ -272,7 +272,7 @@ func (m *Mailbox) diskSeparator() string {
 	case MaildirPlus:
 		return "."
 	case Indexed:
-		return "^"
+		return "~"
 	}
 	return "/"
 }

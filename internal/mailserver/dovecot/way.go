@@ -91,7 +91,7 @@ func (m *Mailbox) Way(task Task) (Way, error) {
 	strictest := m.strictest(task)
 	switch way := strictest.ways[task]; {
 	case way == refused && task == RollBack:
-		return refused, Refuse("a rollback does not support Dovecot's setting %s; 'pillarbox restore' adds missing mail", strictest.setting)
+		return refused, Refuse("a rollback does not support Dovecot's setting %s; 'pillarbox restore' with the same --at adds the missing mail", strictest.setting)
 	case way == refused && task == ReturnMail:
 		return refused, Refuse("a restore cannot merge mail with Dovecot's setting %s; restore a copy of the account with 'pillarbox restore --account ACCOUNT --to DIR', and add its mail with 'doveadm import'", strictest.setting)
 	case way == refused:
