@@ -17,6 +17,7 @@ import (
 var maySpellMailNames = []string{
 	"internal/core/maildir",
 	"cmd/internal/bench", "internal/sim", // they imitate a mail server
+	"internal/mailserver/dovecot/mailbox.go", // the defaults of Dovecot's settings
 }
 
 func TestMailNamesAreInOnePackage(t *testing.T) {

@@ -230,8 +230,9 @@ func (p *Plan) nameOf(ctx context.Context, u *doveadm.User, d *Dir) (string, err
 		return name, nil
 	}
 	name, err := u.NameFor(ctx, d.Path)
-	if errors.Is(err, doveadm.ErrUnnamed) && u.Layout == dovecot.Indexed && d.Removed() {
-		err = d.withCopy(ctx, (*File).IsFolderIndex, func(dir string) (err error) {
+	if errors.Is(err, doveadm.ErrUnnamed) && u.Layout == dovecot.Indexed && d.LacksMail() {
+		index := slices.DeleteFunc(slices.Concat(d.Control, p.Tree.Files), func(f *File) bool { return f.Dir != d || !f.IsFolderIndex() })
+		err = withCopy(ctx, index, func(dir string) (err error) {
 			name, err = u.NameInIndex(ctx, dir)
 			return err
 		})
@@ -244,6 +245,9 @@ func (p *Plan) nameOf(ctx context.Context, u *doveadm.User, d *Dir) (string, err
 	return name, err
 }
 
+// LacksMail reports whether the Maildir folder in a directory is deleted. A search index can keep the directory itself in place.
+func (d *Dir) LacksMail() bool { return d.Removed() || !Exists(d.Path, "cur") }
+
 // IsFolderIndex reports whether a file is a part of Dovecot's index of one folder.
 func (f *File) IsFolderIndex() bool {
 	return f.Name == maildir.IndexFile || f.Name == maildir.IndexLogFile
@@ -251,7 +255,7 @@ func (f *File) IsFolderIndex() bool {
 
 // followFolder gives a deleted folder the directory of the live one that has its name, so that their rights are compared.
 func (p *Plan) followFolder(ctx context.Context, d *Dir, name string) error {
-	if p.To.IsSet() || !d.Removed() {
+	if p.To.IsSet() || !d.LacksMail() {
 		return nil
 	}
 	dir, err := p.user.DirOf(ctx, name)
@@ -269,6 +273,9 @@ func (p *Plan) followFolder(ctx context.Context, d *Dir, name string) error {
 
 // createImported has Dovecot create a deleted folder. That gets its earlier rights, and not those that it has inherited.
 func (p *Plan) createImported(ctx context.Context, d *Dir) error {
+	if maildir.IsPart(filepath.Base(d.Path)) && !d.IsMaildir() && !d.Parent.Removed() {
+		d = d.Parent
+	}
 	if !d.IsMaildir() {
 		return nil
 	}

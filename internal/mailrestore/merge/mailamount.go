@@ -53,32 +53,27 @@ func (f *File) IsMdboxMap() bool { return strings.HasPrefix(f.Name, maildir.MapI
 
 // mdboxMap has Dovecot read a temporary copy of the map in a removed storage.
 func (d *Dir) mdboxMap(ctx context.Context, dovecot doveadm.Runner) (m doveadm.Map, _ error) {
-	for _, f := range d.Control {
-		if !f.IsMdboxMap() {
-			continue
-		}
+	files := slices.DeleteFunc(slices.Clone(d.Control), func(f *File) bool { return !f.IsMdboxMap() })
+	for _, f := range files {
 		if err := f.From.Prefetch(ctx, []objstore.Ino{f.Ino}); err != nil {
 			return m, err
 		}
 	}
-	err := d.withCopy(ctx, (*File).IsMdboxMap, func(dir string) (err error) {
+	err := withCopy(ctx, files, func(dir string) (err error) {
 		m, err = dovecot.MdboxMap(ctx, dir)
 		return err
 	})
 	return m, err
 }
 
-// withCopy calls fn with a temporary directory that has some control files of a removed one.
-func (d *Dir) withCopy(ctx context.Context, wanted func(*File) bool, fn func(dir string) error) (err error) {
+// withCopy calls fn with a temporary directory that has some files. Of several with one name, it has the first.
+func withCopy(ctx context.Context, files []*File, fn func(dir string) error) (err error) {
 	temp, err := os.MkdirTemp(scratch.Dir(), "pillarbox-index-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(temp)) }()
-	for _, f := range slices.Backward(d.Control) { // the newest of a name is written last
-		if !wanted(f) {
-			continue
-		}
+	for _, f := range slices.Backward(files) {
 		if err := f.copyTo(ctx, filepath.Join(temp, f.Name)); err != nil {
 			return err
 		}

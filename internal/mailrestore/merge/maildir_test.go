@@ -27,7 +27,7 @@ func TestFolderLevels(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(f.levels(), " "); got != want {
+		if got := strings.Join(new(Plan).stored(f.names()), " "); got != want {
 			t.Errorf("%q: got %q, want %q", given, got, want)
 		}
 	}

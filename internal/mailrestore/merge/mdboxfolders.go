@@ -53,12 +53,13 @@ func (p *Plan) planMdboxFolder(ctx context.Context, d *Dir, taken bool) error {
 		return nil
 	}
 	deleted, err := p.IndexDeleted(ctx, d)
+	isNamed := p.Path == d.Path || p.Path == filepath.Dir(d.Path)
 	switch log := d.controlFile(maildir.IndexLogFile); {
 	case err != nil:
 		return fmt.Errorf("read the index in %q: %w", d.Path, err)
-	case (deleted || d.ByServer) && Exists(storage, ".") && !p.inClosed(storage):
+	case (deleted || d.ByServer) && !isNamed && Exists(storage, ".") && !p.inClosed(storage):
 		p.heldBack[d] = errors.New(NoteMdbox)
-	case deleted || d.ByServer: // it returns empty, as a part of its account
+	case deleted || d.ByServer: // it returns empty, by its own path or with its account
 		p.Note(NoteMdbox)
 	case log == nil || log.isLive():
 	case taken || Exists(d.Path, ".") && !onmount.IsUnfinished(d.Path, d.Attr):

@@ -145,7 +145,7 @@ func (t *tree) readDir(ctx context.Context, d *merge.Dir, ino objstore.Ino, box 
 			}
 		case f.Name == maildir.KeywordsFile:
 			d.Keywords, d.Control = []*merge.File{f}, append(d.Control, f)
-		case (rights || isFolder && f.IsFolderIndex()) && d.Removed(): // an index may have the only copy of its folder's name
+		case rights && d.Removed(), isFolder && f.IsFolderIndex() && d.LacksMail(): // an index may have the only copy of its folder's name
 			d.Control = append(d.Control, f)
 		case f.IsMessage():
 			t.Files, t.filled[d.Parent] = append(t.Files, f), true

@@ -35,8 +35,10 @@ func (s *Server) Outside(ctx context.Context, account, dir string) ([]Part, erro
 	}
 	all := []Part{
 		{Name: "folders", Path: m.Root, IsMail: true}, {Name: "inbox", Path: m.Inbox, IsMail: true},
-		{Name: "alternative storage", Path: m.Alt, IsMail: true}, {Name: "attachments", Path: m.Attachments, IsMail: true},
 		{Name: "indexes", Path: m.Index}, {Name: "control files", Path: m.Control},
+	}
+	if m.IsDbox() { // other formats ignore these settings
+		all = append(all, Part{Name: "alternative storage", Path: m.Alt, IsMail: true}, Part{Name: "attachments", Path: m.Attachments, IsMail: true})
 	}
 	for _, path := range m.Sieve {
 		all = append(all, Part{Name: "Sieve scripts", Path: path})
