@@ -7,14 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"pillarbox/internal/core/maildir"
 )
 
 // Message is a message as Dovecot serves it.
@@ -183,43 +179,4 @@ func (r *exactReader) Read(p []byte) (int, error) {
 		err = errPage
 	}
 	return n, err
-}
-
-// flagLetters are the letters of IMAP's flags in a Maildir.
-var flagLetters = map[string]byte{`\Draft`: 'D', `\Flagged`: 'F', `\Answered`: 'R', `\Seen`: 'S', `\Deleted`: 'T'}
-
-// CopyFolder writes a folder's messages into a new plain Maildir. It fails for a folder with more keywords than a Maildir can have.
-func (u *User) CopyFolder(ctx context.Context, folder, dir string) error {
-	for _, part := range maildir.Parts {
-		if err := os.MkdirAll(filepath.Join(dir, part), 0o700); err != nil {
-			return err
-		}
-	}
-	var keywords maildir.Keywords
-	err := u.Fetch(ctx, folder, nil, func(m Message, text io.Reader) error {
-		var letters []byte
-		for _, flag := range m.Flags {
-			letter, known := flagLetters[flag]
-			if !known {
-				i := keywords.Add(flag, 0)
-				if i < 0 {
-					return fmt.Errorf("folder %q has more than %d keywords", folder, len(keywords))
-				}
-				letter = 'a' + byte(i)
-			}
-			letters = append(letters, letter)
-		}
-		slices.Sort(letters)
-		path := filepath.Join(dir, "cur", fmt.Sprintf("%d.U%010d.pillarbox%s%s", m.Received.Unix(), m.UID, maildir.FlagsMark, letters))
-		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(f, text)
-		return errors.Join(err, f.Close(), os.Chtimes(path, m.Received, m.Received))
-	})
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(dir, maildir.KeywordsFile), []byte(keywords.String()), 0o600)
 }

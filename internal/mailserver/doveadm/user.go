@@ -58,7 +58,10 @@ func (u *User) folders(ctx context.Context) ([]string, error) {
 func (u *User) dirOf(ctx context.Context, name string) (dir string, err error) {
 	dir, known := u.dirs[name]
 	if !known {
-		if dir, err = u.path(ctx, "mailbox", name); err == nil {
+		dir, err = u.path(ctx, "mailbox", name)
+		if exitCode(err) == exitNoFolder { // with LAYOUT=index, a mere level of other names has no directory
+			return "", nil
+		} else if err == nil {
 			u.dirs[name] = dir
 		}
 	}
@@ -98,29 +101,6 @@ func (d Runner) SystemUser(ctx context.Context) (uint32, error) {
 	}
 	uid, err := strconv.ParseUint(text, 10, 32)
 	return uint32(uid), err
-}
-
-// NestsFolders reports whether the user's Maildir has LAYOUT=fs. Top is its path, or "" if the layout is unknown.
-func (u *User) NestsFolders(ctx context.Context) (top string, nests bool) {
-	const name = "probe"
-	for _, prefix := range []string{"", "INBOX.", "INBOX/"} {
-		if dir, err := u.path(ctx, "mailbox", prefix+name); err == nil && filepath.Dir(dir) == u.inbox { // a wrong prefix may be invalid
-			return u.inbox, filepath.Base(dir) == name
-		}
-	}
-	return "", false
-}
-
-// Shadows reports whether another namespace, such as that of public folders, has a name as its prefix.
-// Dovecot then hides the user's own folder of that name, with its subfolders.
-func (u *User) Shadows(ctx context.Context, name string) bool {
-	if own, _ := u.dirOf(ctx, "probe"); filepath.Dir(own) != u.inbox { // the user's folders have a prefix
-		return false
-	}
-	return slices.ContainsFunc([]string{"/", "."}, func(separator string) bool {
-		dir, _ := u.dirOf(ctx, name+separator+"probe") // a wrong separator may be invalid
-		return dir != "" && !mountpoint.Within(dir, u.inbox)
-	})
 }
 
 // Location is the top directory of a Maildir or dbox that has an inbox.
