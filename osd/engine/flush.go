@@ -21,6 +21,10 @@ const (
 	flushSoft  = 16 << 20        // unflushed bytes that start a flush early
 	flushHard  = 48 << 20        // unflushed bytes at which changes wait for a flush
 
+	// Each start takes a new segment of the log. Beyond this length a start flushes at once, so that
+	// an OSD that keeps dying before its first periodic flush does not fill the disk.
+	flushAtStart = 16 * wal.SegmentSize
+
 	LogRoom = 4 << 20 // log space that is reserved before each change
 
 	// One group's layer has to fit one transaction of the database.

@@ -89,6 +89,9 @@ func (eng *Engine) Open(groups Groups) error {
 	if eng.opt.ReadOnly {
 		return nil
 	}
+	if eng.wal.End()-eng.released > flushAtStart {
+		eng.StartFlush()
+	}
 	if err := os.RemoveAll(filepath.Join(eng.opt.Dir, suspectFile)); err != nil {
 		return err
 	}
