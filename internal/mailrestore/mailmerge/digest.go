@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"io"
 
-	"pillarbox/internal/core/decompress"
+	"pillarbox/internal/mailserver/decompress"
 	"pillarbox/objstore"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/text/encoding/htmlindex"
 
-	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailserver/decompress"
 )
 
 const (

@@ -13,12 +13,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
 	"pillarbox/internal/mailrestore/onmount"
+	"pillarbox/internal/mailserver/decompress"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/objstore"
 )

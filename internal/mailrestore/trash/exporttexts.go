@@ -13,8 +13,8 @@ import (
 	"strconv"
 	"time"
 
-	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailserver/decompress"
 	"pillarbox/internal/mailserver/doveadm"
 )
 

@@ -17,10 +17,10 @@ import (
 	"syscall"
 	"time"
 
-	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/wait"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailserver/decompress"
 	"pillarbox/internal/migrate/mailimport"
 )
 

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailserver/decompress"
 	"pillarbox/internal/mailserver/dovecot"
 )
 

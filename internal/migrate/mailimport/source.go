@@ -15,8 +15,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"pillarbox/internal/core/decompress"
 	"pillarbox/internal/core/scratch"
+	"pillarbox/internal/mailserver/decompress"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pillarbox/internal/core/decompress"
+	"pillarbox/internal/mailserver/decompress"
 )
 
 // textSum identifies a message in any export of its mailbox. It ignores carriage returns, a missing
