@@ -10,7 +10,7 @@ import (
 	"pillarbox/test/harness"
 )
 
-// dovecot24Root holds Debian 13's Dovecot; `test/install.sh full` unpacks it.
+// dovecot24Root holds Debian 13's Dovecot; `test/install.sh dovecot24` unpacks it.
 const dovecot24Root = "/var/cache/pillarbox-test/dovecot24"
 
 // enterDovecot24 runs a command in the root $1, with this host's users and the directory $2.
@@ -22,11 +22,16 @@ mount --bind "$dir/run24" "$root/run"
 for d in /etc /dev /proc "$dir"; do mount --rbind "$d" "$root$d"; done
 exec chroot "$root" "$@"`
 
-func startDovecot24(t *testing.T, s *site) *dovecot {
+func needDovecot24(t *testing.T) {
 	t.Helper()
 	if !exists(dovecot24Root + "/.done") {
-		t.Fatal("Dovecot 2.4 is missing; run `test/install.sh full`")
+		t.Fatal("Dovecot 2.4 is missing; run `test/install.sh dovecot24`")
 	}
+}
+
+func startDovecot24(t *testing.T, s *site) *dovecot {
+	t.Helper()
+	needDovecot24(t)
 	base := s.base + "/dovecot"
 	d := &dovecot{imap: freePort(t), lmtp: freePort(t), conf: base + "/dovecot.conf", log: base + "/log"}
 	mkdir(t, base, 0, 0o755)
