@@ -59,10 +59,11 @@ func (r runningServers) unloadedBy(ctx context.Context, s *dovecot.Server) (fact
 	if file != "" {
 		return "has not read the changes in " + file, nil
 	}
-	for _, user := range r.users[:min(len(r.users), askedUsers)] {
-		inbox, _ := s.InboxPath(ctx, user) // PAM allows no lookups, and the names are guessed
+	users, _ := s.Lookup(ctx, r.users[:min(len(r.users), askedUsers)]...) // PAM allows no lookups
+	for _, user := range users {
+		inbox, _ := s.InboxPath(ctx, user.Name) // the index layout may have no path yet
 		if inbox != "" && r.isOld(inbox) {
-			return fmt.Sprintf("opens the inbox of %s in %s", user, inbox), nil
+			return fmt.Sprintf("opens the inbox of %s in %s", user.Name, inbox), nil
 		}
 	}
 	return "", nil

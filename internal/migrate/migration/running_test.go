@@ -63,7 +63,7 @@ func TestRunningDovecotIsAskedForInboxes(t *testing.T) {
 	o := newSite(t)
 	wantMoved(t, o, 1)
 	o = withDovecot(t, o, o.Dst, "", "")
-	fake(t, "doveadm", `case "$*" in *path*) echo '[{"path": "`+o.Src+"/"+alice+`/Maildir"}]';; *) exit 67;; esac`)
+	fake(t, "doveadm", `case "$*" in *path*) echo '[{"path": "`+o.Src+"/"+alice+`/Maildir"}]';; *alice*) echo userdb: alice@example.org;; *) exit 67;; esac`)
 	if r := run(t, o); r.Retire != AfterRepointing || !strings.Contains(fmt.Sprint(r.OldPaths), "opens the inbox of alice@example.org") {
 		t.Errorf("%+v", r)
 	}
