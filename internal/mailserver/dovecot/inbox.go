@@ -74,7 +74,7 @@ func (d *Settings) inboxPath(ctx context.Context, socket, user string) (string, 
 	if strings.ContainsAny(user, "*?") { // doveadm would list the matches
 		return "", nil
 	}
-	out, err := program.Output(ctx, "doveadm", "-c", d.File, "-f", "json", "mailbox", "path", "-S", socket, "-u", user, "INBOX")
+	out, err := program.Output(ctx, "doveadm", "-c", d.File, "-f", "json", "mailbox", "path", "-t", "mailbox", "-S", socket, "-u", user, "INBOX")
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == noSuchUser {
 		return "", nil
 	} else if err != nil {
