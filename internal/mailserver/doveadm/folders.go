@@ -8,6 +8,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"pillarbox/internal/mailserver/dovecot"
 )
 
 // Folder is one of a user's own folders.
@@ -80,7 +82,36 @@ func (u *User) Folders(ctx context.Context) ([]Folder, error) {
 		folders = append(folders, f)
 	}
 	slices.SortFunc(folders, func(a, b Folder) int { return slices.Compare(a.Levels, b.Levels) })
-	return folders, nil
+	if u.Layout == dovecot.MaildirPlus {
+		return folders, nil
+	}
+	return u.withoutEmptyLevels(ctx, folders)
+}
+
+// withoutEmptyLevels drops the levels whose last subfolder was deleted. Dovecot still lists them, but they
+// cannot hold mail. Special-use folders stay unasked, because a request for the status would create them.
+func (u *User) withoutEmptyLevels(ctx context.Context, folders []Folder) ([]Folder, error) {
+	var doubtful []string
+	for _, f := range folders {
+		if f.Name != "INBOX" && f.SpecialUse == "" {
+			doubtful = append(doubtful, f.Name)
+		}
+	}
+	if len(doubtful) == 0 {
+		return folders, nil
+	}
+	rows, err := u.Run(ctx, "mailbox status", append([]string{"guid"}, doubtful...)...)
+	if err != nil {
+		return nil, err
+	}
+	isEmpty := map[string]bool{}
+	for _, name := range doubtful {
+		isEmpty[name] = true
+	}
+	for _, r := range rows {
+		delete(isEmpty, r.Folder)
+	}
+	return slices.DeleteFunc(folders, func(f Folder) bool { return isEmpty[f.Name] }), nil
 }
 
 // SpecialFolders returns one folder for each attribute such as \Sent. Of several, it prefers one that the user has, and that is no alias.
