@@ -73,6 +73,21 @@ func TestStoppedOrEditedServerIsRefused(t *testing.T) {
 	}
 }
 
+func TestRestoreNeedsTheSettingsThatIMAPHas(t *testing.T) {
+	const onlyIMAP = "protocol imap {\nmail_plugins = mail_crypt\n}\n"
+	for location, wantRefusal := range map[string]bool{"mdbox:~/m": true, "sdbox:~/m": true, "maildir:~/m:LAYOUT=index": true, "maildir:~/m": false} {
+		settings := header23 + "mail_location = " + location + "\n"
+		edited := describe(t, settings)
+		edited.Edited = "/etc/dovecot/local.conf"
+		for cause, m := range map[string]*Mailbox{edited.Edited: edited, "mail_crypt": describe(t, settings+onlyIMAP)} {
+			_, err := m.Way(ReturnMail)
+			if (err != nil) != wantRefusal || err != nil && !strings.Contains(err.Error(), cause) {
+				t.Errorf("%s with %s: got %v, want a refusal: %t", location, cause, err, wantRefusal)
+			}
+		}
+	}
+}
+
 func TestDescribeIsTheSameInBothVersions(t *testing.T) {
 	const folders = "mailbox \"Sent Items\" {\nspecial_use = %s\nauto = subscribe\n}\nmailbox Sent {\nspecial_use = %s\n}\n"
 	own := func(sent string) string {

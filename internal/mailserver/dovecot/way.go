@@ -85,10 +85,16 @@ func NotReloaded(file string) error {
 
 // Way chooses how to do a task. Its error is a Refusal.
 func (m *Mailbox) Way(task Task) (Way, error) {
-	if m.Edited != "" && (task == AddMail || task == ReadMail) {
+	strictest := m.strictest(task)
+	isRestore := task == ReturnMail || task == RollBack
+	// Doveadm compresses and encrypts by its own settings, so these must be the ones with which IMAP reads.
+	doveadmStores := isRestore && (m.IsDbox() || strictest.ways[task] == ThroughDoveadm)
+	if m.Edited != "" && (!isRestore || doveadmStores) {
 		return refused, NotReloaded(m.Edited)
 	}
-	strictest := m.strictest(task)
+	if adding := m.strictest(AddMail); doveadmStores && adding.ways == pluginHiddenToDoveadm {
+		return refused, Refuse("doveadm would store mail that Dovecot cannot read, because of the setting %s; make that setting global, and run 'doveadm reload'", adding.setting)
+	}
 	switch way := strictest.ways[task]; {
 	case way == refused && task == RollBack:
 		return refused, Refuse("a rollback does not support Dovecot's setting %s; 'pillarbox restore' with the same --at adds the missing mail", strictest.setting)
