@@ -164,7 +164,7 @@ func findRoot(m *dovecot.Mailbox, dir string, former bool) bool {
 	for _, root := range candidates {
 		has := func(name string) bool { return exists(filepath.Join(root, name)) }
 		hasDboxTree := has(maildir.DboxFolders) && !has("cur")
-		hasMail := slices.ContainsFunc(maildir.RootMarkers, has) || has("dovecot.list.index.log")
+		hasMail := slices.ContainsFunc(maildir.RootMarkers, has) || has(maildir.ListLogFile)
 		if !mountpoint.Within(root, dir) || !hasMail || m.Layout != dovecot.Indexed && hasDboxTree != m.IsDbox() {
 			continue
 		}
@@ -209,7 +209,7 @@ func handOver(dir string, m *dovecot.Mailbox) (removed []string, _ error) {
 		if err != nil {
 			return err
 		}
-		if e.Type() == fs.ModeSymlink && !strings.HasSuffix(path, ".sieve") {
+		if e.Type() == fs.ModeSymlink && !strings.HasSuffix(path, dovecot.ScriptSuffix) {
 			if target, err := filepath.EvalSymlinks(path); err != nil || !mountpoint.Within(target, dir) {
 				if e.Name() != maildir.DboxAltLink {
 					removed = append(removed, path)

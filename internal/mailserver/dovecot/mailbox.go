@@ -10,6 +10,12 @@ import (
 	"pillarbox/internal/core/maildir"
 )
 
+// ScriptSuffix ends the file name of a Sieve script.
+const ScriptSuffix = ".sieve"
+
+// defaultListIndex is the default of the option LISTINDEX.
+const defaultListIndex = "dovecot.list.index"
+
 // Layout says how Dovecot names the directories of folders.
 type Layout string
 

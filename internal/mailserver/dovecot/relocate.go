@@ -33,7 +33,7 @@ func (d *Settings) ForReading(fields []Field, m *Mailbox) (overrides []string) {
 		location["INBOX"] = strings.TrimSuffix(m.Inbox, "/"+maildir.DboxMails)
 	}
 	if strings.ContainsAny(location["LISTINDEX"], "/%") {
-		location["LISTINDEX"] = "dovecot.list.index"
+		location["LISTINDEX"] = defaultListIndex
 	}
 	for _, name := range placeOptions {
 		location[name] = ""

@@ -288,7 +288,7 @@ func (x *export) writeScripts() error {
 			r.Failed = append(r.Failed, Problem{x.account.asLive(s.path()), err.Error()})
 			continue
 		}
-		file := names.unique(mailimport.ScriptsDir+"/", s.name(), maxPathUnits) + scriptSuffix
+		file := names.unique(mailimport.ScriptsDir+"/", s.name(), maxPathUnits) + dovecot.ScriptSuffix
 		if err := x.zip.writeFile(x.dir+file, text); err != nil {
 			return err
 		}

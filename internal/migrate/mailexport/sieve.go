@@ -9,12 +9,10 @@ import (
 	"strings"
 
 	"pillarbox/internal/host/mountpoint"
+	"pillarbox/internal/mailserver/dovecot"
 )
 
-const (
-	scriptSuffix  = ".sieve"
-	maxScriptSize = 16 << 20
-)
+const maxScriptSize = 16 << 20
 
 // script is the file of a Sieve script, in a directory that no link may lead out of.
 type script struct {
@@ -25,7 +23,7 @@ type script struct {
 func (s script) path() string { return filepath.Join(s.dir, s.file) }
 
 func (s script) name() string {
-	name := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(s.file), "."), scriptSuffix)
+	name := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(s.file), "."), dovecot.ScriptSuffix)
 	return portable(strings.ToValidUTF8(name, "_"), notInPaths)
 }
 
@@ -77,7 +75,7 @@ func (a *Account) scriptsAt(place string) (scripts []script, isLink bool, _ erro
 	entries, err := os.ReadDir(place)
 	for _, e := range entries {
 		switch path := filepath.Join(place, e.Name()); {
-		case !strings.HasSuffix(e.Name(), scriptSuffix) || e.IsDir() || slices.Contains(a.sieve, a.asLive(path)):
+		case !strings.HasSuffix(e.Name(), dovecot.ScriptSuffix) || e.IsDir() || slices.Contains(a.sieve, a.asLive(path)):
 		case e.Type().IsRegular():
 			scripts = append(scripts, a.scriptAt(path, false))
 		default:
