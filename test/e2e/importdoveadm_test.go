@@ -70,6 +70,18 @@ func TestImportIntoMdbox(t *testing.T) {
 	u.wantView(t, "Work \\Seen Tax 1551805200 one\n\nWork")
 }
 
+func TestImportBelowNamespacePrefix(t *testing.T) {
+	u := newLayoutUser(t, newSite(t), "mail_location = mdbox:~/mdbox\nnamespace inbox {\ninbox = yes\nprefix = INBOX.\nseparator = .\n}")
+	src := putFiles(t, t.TempDir()+"/src", "Inbox", exportedMessage("", "one"), "Work.sbd/2019", exportedMessage("", "two"))
+	u.importInto(t, false, "shown by Dovecot: 2, not shown: 0", src, u.home)
+	view := u.userView(t, u.name)
+	for _, line := range []string{"INBOX 1551805200 one", "INBOX.Work.2019 1551805200 two"} {
+		if !strings.Contains(view, line) {
+			t.Errorf("Dovecot does not show %q:\n%s", line, view)
+		}
+	}
+}
+
 func TestImportIntoEachFormat(t *testing.T) {
 	harness.Long(t)
 	s := newSite(t)

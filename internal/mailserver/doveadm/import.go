@@ -53,13 +53,19 @@ func (u *User) Import(ctx context.Context, dir, folder string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(top)) }()
-	source, err := u.arrange(dir, top, folder)
+	// Doveadm chooses the namespace before it converts the separators, so it needs the prefix as the parent.
+	parent := ""
+	name, hasPrefix := strings.CutPrefix(folder, u.Prefix)
+	if hasPrefix {
+		parent = strings.TrimSuffix(u.Prefix, u.Separator)
+	}
+	source, err := u.arrange(dir, top, name)
 	if err != nil {
 		return err
 	}
 	// A hard link would bypass compression and encryption.
 	importer := u.with("maildir_copy_with_hardlinks=no")
-	if _, err := importer.Run(ctx, source.command, source.location, "", "all"); err != nil {
+	if _, err := importer.Run(ctx, source.command, source.location, parent, "all"); err != nil {
 		return err
 	}
 	return u.confirmImport(ctx, folder, first, staged)
