@@ -57,7 +57,10 @@ func (p *Plan) returnsWhole(ctx context.Context) bool {
 	if p.To.IsSet() || !p.Tree.HasIndexes {
 		return false
 	}
-	return !p.exists(ctx, p.Account, ".") || len(p.closed) > 0 || p.user != nil && !p.user.HasMail()
+	if !p.exists(ctx, p.Account, ".") || len(p.closed) > 0 {
+		return true
+	}
+	return p.user != nil && !p.user.HasMail()
 }
 
 // imports reports whether only Dovecot may add to a directory.
@@ -103,8 +106,12 @@ func (p *Plan) concernsMail(ctx context.Context) bool {
 	if len(p.mail()) > 0 || slices.ContainsFunc(p.newDirs(ctx), (*Dir).IsMaildir) {
 		return true
 	}
+	if p.Tree.Volume == objstore.RootVolume {
+		return false
+	}
 	mayBeMbox := func(j *job) bool { return j.err == nil && j.Path() != p.Path && !p.AllFiles }
-	return p.Tree.Volume != objstore.RootVolume && (slices.ContainsFunc(p.jobs, mayBeMbox) || p.Path == p.Account && !p.AllFiles && !p.Tree.HasIndexes)
+	asksForAccountsMail := p.Path == p.Account && !p.AllFiles && !p.Tree.HasIndexes
+	return asksForAccountsMail || slices.ContainsFunc(p.jobs, mayBeMbox)
 }
 
 // planImport fails with unix.EEXIST if the folder shows the message. Dovecot may have given its file another name.
