@@ -64,7 +64,7 @@ func mergeMail(c *cli.Context, opt restore.Options, path string, folder merge.Fo
 	if len(r.Merged.Messages)+len(r.Merged.Files)+len(r.Merged.Accounts)+len(r.Merged.Failed) == 0 && r.Pool == "" {
 		text += "To look for missing mail in the other backups, run: " + backupListCommand(c, m.Path, r.Merged.Dbox) + "\n"
 	}
-	return errors.Join(cmp.Or(err, rebuiltError(opt, r), r.Merged.Err(), unknownKeywordsError(c, r.Merged.KeywordsUnknown)), showText(c, r, text))
+	return errors.Join(cmp.Or(err, rebuiltError(opt, r), withFlagsAdvice(r.Merged.Err())), showText(c, r, text))
 }
 
 // backupListCommand returns the 'backup ls' that reads the same backups as this restore.

@@ -33,7 +33,7 @@ func rollbackCommand() *cli.Command {
 			&cli.BoolFlag{Name: "yes", Usage: "do not show the plan or ask for confirmation"},
 			&cli.BoolFlag{Name: "keep-settings", Usage: "leave owners, modes, Sieve scripts, .forward files and ACLs as they are now"},
 			kickFlag(),
-			sameOwnerFlag(),
+			sameOwnerFlag(), withoutFlagsFlag(),
 			&cli.StringFlag{Name: "from", Usage: "`LOCATION` of the backups, or the pool configuration file of shipped history (default: that of the last backup)"},
 			&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the master keys"},
 			&cli.StringSliceFlag{Name: "pool", Usage: "in a cluster: external pool and its credentials file, as `NAME=FILE`; repeat for each one"},
@@ -143,7 +143,7 @@ func rollBackBetween(c *cli.Context, opt restore.Options, mounts []*trash.Mount,
 
 func rollbackTarget(c *cli.Context, m *trash.Mount, dryRun bool) *restore.MergeTarget {
 	return &restore.MergeTarget{
-		Mount: m.Mount, SameOwner: c.Bool("same-owner"), DryRun: dryRun, DovecotConf: c.String("dovecot-conf"),
+		Mount: m.Mount, SameOwner: c.Bool("same-owner"), WithoutFlags: c.Bool("without-flags"), DryRun: dryRun, DovecotConf: c.String("dovecot-conf"),
 		Rollback: &restore.Rollback{KeepSettings: c.Bool("keep-settings"), Kick: c.String("kick")},
 	}
 }
@@ -210,6 +210,11 @@ func (r rolledBack) incomplete() error {
 	}
 	if r.count(rewind.Unverified) > 0 {
 		return failure(exitDamaged, "the rollback has ended, but cannot verify everything; check the lines that begin with 'cannot verify'")
+	}
+	for _, m := range r.Paths {
+		if m.FlagsErr != nil {
+			return withFlagsAdvice(m.FlagsErr)
+		}
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -40,7 +41,7 @@ func trashCommand() *cli.Command {
 			},
 			{
 				Name: "restore", Usage: "restore the deleted files and folders at or below a path", ArgsUsage: "PATH",
-				Description: "Restored files keep their flags, keywords, owners and times. If the index of an sdbox no longer has the flags, the messages return without them, and the exit code is 1. " +
+				Description: "Restored files keep their flags, keywords, owners and times. If no record of some flags or keywords is left, the messages return without them, and the exit code is 1. " +
 					"Restored files leave the trash. Only a changed or unreadable message is replaced, and an interrupted restore can be repeated. " +
 					"With --to, only the messages in that folder count as existing. A mail account that exists gets only mail and folders back; other files are listed.",
 				Flags: flags(dryRun(),
@@ -126,7 +127,7 @@ func restoreTrash(c *cli.Context, m *trash.Mount, p merge.Period) error {
 	}
 	r, err := m.Restore(c.Context, opt)
 	bar.close()
-	if err != nil {
+	if err != nil && !lostOnlyFlags(err) {
 		if len(r.Restored) > 0 && !opt.DryRun {
 			return fmt.Errorf("the restore stopped; repeat the command to continue (files restored: %d): %w", len(r.Restored), err)
 		}
@@ -138,18 +139,20 @@ func restoreTrash(c *cli.Context, m *trash.Mount, p merge.Period) error {
 	if len(r.Failed) > 0 {
 		return failure(exitFailure, "some files could not be restored; those that were not copied are still in the trash (failed: %d)", len(r.Failed))
 	}
-	if n := r.WithoutFlags(); n > 0 && !opt.WithoutFlags && !opt.DryRun {
-		return failure(exitFailure, "all files are restored, but %s without flags and keywords; --without-flags accepts that", plural.Count(n, "message is", "messages are"))
-	}
-	return unknownKeywordsError(c, r.KeywordsUnknown())
+	return withFlagsAdvice(err)
 }
 
-// unknownKeywordsError takes the number of restored messages whose folders had more keywords than letters.
-func unknownKeywordsError(c *cli.Context, messages int) error {
-	if messages == 0 || c.Bool("without-flags") || c.Bool("dry-run") {
-		return nil
+func lostOnlyFlags(err error) bool {
+	_, is := errors.AsType[merge.LostFlagsError](err)
+	return is
+}
+
+// withFlagsAdvice names the option that accepts a merge.LostFlagsError.
+func withFlagsAdvice(err error) error {
+	if lostOnlyFlags(err) {
+		return failure(exitFailure, "%v; --without-flags accepts that", err)
 	}
-	return failure(exitFailure, "all files are restored, but %s may lack the keywords after a folder's first 26; --without-flags accepts that", plural.Count(messages, "message", "messages"))
+	return err
 }
 
 func withoutFlagsFlag() cli.Flag {

@@ -105,7 +105,7 @@ func FuzzSelection(f *testing.F) {
 	f.Add("Maildir/.A&B;\xff", true, int64(1772366400123456789))
 	f.Fuzz(func(t *testing.T, path string, shallow bool, until int64) {
 		_, _ = parseSelection("a/b", path) // must not panic
-		want := selection{"a/b", path, shallow, merge.Period{Until: time.Unix(0, until).UTC()}}
+		want := selection{"a/b", path, shallow, merge.Period{Until: time.Unix(0, until).UTC()}, until%2 == 0}
 		_, query, _ := strings.Cut(want.url(), "?")
 		if got, err := parseSelection("a/b", query); got != want || err != nil {
 			t.Errorf("got %+v, want %+v: %v", got, want, err)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -31,6 +32,8 @@ type selection struct {
 	path    string // below the account; "" for all of it
 	shallow bool   // without subfolders
 	period  merge.Period
+
+	withoutFlags bool // see merge.RestoreOptions
 }
 
 func (s selection) url() string {
@@ -40,6 +43,9 @@ func (s selection) url() string {
 			query.Set(key, t.UTC().Format(time.RFC3339Nano))
 		}
 	}
+	if s.withoutFlags {
+		query.Set("without-flags", "true")
+	}
 	return "/account/restore?" + query.Encode()
 }
 
@@ -48,7 +54,7 @@ func parseSelection(account accountName, rawQuery string) (selection, error) {
 	if err != nil {
 		return selection{}, err
 	}
-	s := selection{account: account, path: query.Get("path"), shallow: query.Get("shallow") == "true"}
+	s := selection{account: account, path: query.Get("path"), shallow: query.Get("shallow") == "true", withoutFlags: query.Get("without-flags") == "true"}
 	for key, t := range map[string]*time.Time{"since": &s.period.Since, "until": &s.period.Until} {
 		if !query.Has(key) {
 			continue
@@ -92,6 +98,7 @@ type restoreStatus struct {
 	Restored, Existing, Failed int
 	Notes                      []string
 	Failures                   []merge.Item // the first ones
+	LostFlags                  int          // the restored messages that may lack flags or keywords, unless the admin has accepted that
 	Err                        error
 }
 
@@ -99,6 +106,15 @@ type restoreStatus struct {
 func (s *restoreStatus) answers(sel selection) bool {
 	succeeded := s.Err == nil && s.Failed == 0
 	return s.sel == sel && (s.Running || succeeded && time.Since(s.Ended) < doubleClick)
+}
+
+// WithoutFlagsURL repeats a restore that has refused to lose keywords, and accepts the loss. For any other, it is "".
+func (s restoreStatus) WithoutFlagsURL() string {
+	if !slices.ContainsFunc(s.Failures, func(it merge.Item) bool { return errors.Is(it.Cause, merge.ErrUnnamedKeywords) }) {
+		return ""
+	}
+	s.sel.withoutFlags = true
+	return s.sel.url()
 }
 
 // Progress is the gauge of a running restore.
@@ -135,7 +151,7 @@ func (r *restores) start(m *trash.Mount, sel selection, actor string) (<-chan st
 		defer close(done)
 		defer m.Close()
 		result, err := m.Restore(adminapi.WithActor(ctx, actor), merge.RestoreOptions{
-			Period: sel.period, Shallow: sel.shallow,
+			Period: sel.period, Shallow: sel.shallow, WithoutFlags: sel.withoutFlags,
 			Progress: func(done, total int64) {
 				r.mu.Lock()
 				defer r.mu.Unlock()
@@ -143,10 +159,14 @@ func (r *restores) start(m *trash.Mount, sel selection, actor string) (<-chan st
 			},
 		})
 		r.log.Info("restored from the trash", "path", m.Path, "files", len(result.Restored), "failed", len(result.Failed), "by", actor, "err", err)
+		lost, onlyFlags := errors.AsType[merge.LostFlagsError](err)
+		if onlyFlags {
+			err = nil
+		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		*status = restoreStatus{
-			sel: sel, done: done,
+			sel: sel, done: done, LostFlags: int(lost),
 			Ended: time.Now(), Restored: len(result.Restored), Existing: len(result.Existing), Failed: len(result.Failed),
 			Failures: result.Failed[:min(len(result.Failed), maxFailures)], Notes: append(result.Notes, otherFileNotes(result.Other)...), Err: err,
 		}

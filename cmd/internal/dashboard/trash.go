@@ -103,7 +103,7 @@ func (s *store) readTrash(ctx context.Context, name accountName, at *url.URL) *t
 		f := folders[it.Folder]
 		if f == nil {
 			path := relative(it.Folder)
-			f = &trashFolder{Label: folderLabel(it), Path: path, Deleted: it.Deleted, RestoreURL: selection{name, path, true, period}.url() + periodQuery(at)}
+			f = &trashFolder{Label: folderLabel(it), Path: path, Deleted: it.Deleted, RestoreURL: selection{account: name, path: path, shallow: true, period: period}.url() + periodQuery(at)}
 			folders[it.Folder], v.Folders = f, append(v.Folders, f)
 		}
 		if isMessage(it) {

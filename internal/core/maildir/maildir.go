@@ -46,6 +46,9 @@ func (k *Keywords) String() string {
 	return text.String()
 }
 
+// IsFull reports whether every letter has a name. The folder may then have further keywords, which only Dovecot's index holds.
+func (k *Keywords) IsFull() bool { return !slices.Contains(k[:], "") }
+
 // Add returns the index of a keyword, which it adds if necessary, preferably at the
 // given index. It returns -1 if all letters are taken.
 func (k *Keywords) Add(name string, preferred int) int {

@@ -107,7 +107,6 @@ func (p *Plan) prepare(ctx context.Context, j *job) (err error) {
 		return err
 	}
 	if j.IsMessage() {
-		p.checkLetters(ctx, j)
 		err = p.renameKeywords(ctx, j)
 	} else if j.IsSdboxMessage() {
 		err = p.findFlags(ctx, j)
@@ -192,7 +191,7 @@ func (p *Plan) runBatch(ctx context.Context, batch []*job) error {
 			if j.replaces != nil {
 				it.Replaced = j.replaces.Path
 			}
-			it.LostKeywords, it.KeywordsUnknown = j.lostKeywords, j.keywordsUnknown
+			it.LostFlags = j.lostFlags
 			p.Result.Restored = append(p.Result.Restored, it)
 		case unix.EEXIST: // a wrapped EEXIST is about another name
 			p.Result.Existing = append(p.Result.Existing, it)

@@ -88,15 +88,14 @@ func (p *Plan) chooseWay(ctx context.Context) error {
 		case j.err != nil:
 		case j.IsMessage() && p.imports(j.to.Path):
 			j.err = p.planImport(ctx, j, from, shown)
+			if errors.Is(j.err, ErrUnnamedKeywords) {
+				return j.err
+			}
 		case j.Name == maildir.FolderMarkerFile && p.imports(j.Dir.Path): // Dovecot creates it with the folder
 			j.imported = &imported{}
 		case j.Dir.Removed() && p.imports(j.Dir.Path) && j.Dir.Path != p.user.Root:
 			j.err = fmt.Errorf("because of the setting %s, only messages return to a deleted folder", p.user.Why(dovecot.ReturnMail))
 		}
-	}
-	if i := slices.IndexFunc(p.jobs, func(j *job) bool { return j.err == nil && j.lostKeywords }); i >= 0 && !p.WithoutFlags {
-		return fmt.Errorf("nothing was restored, because the names of the keywords in %q are lost, as when a folder is deleted with a CONTROL directory outside the account; "+
-			"to restore the messages without those keywords, add --without-flags", p.jobs[i].Folder().Path)
 	}
 	for d, name := range p.names {
 		if err := p.followFolder(ctx, d, name); err != nil {
@@ -147,10 +146,15 @@ func (p *Plan) planImport(ctx context.Context, j *job, from *doveadm.User, shown
 		return fmt.Errorf("read the keywords of %s: %w", j.Folder().Path, err)
 	}
 	j.checkLetters(p, j.imported.keywords)
-	if named := name.WithoutUnnamed(j.imported.keywords); named != name {
-		j.name, j.lostKeywords = named.String(), true
-		p.Note(noteKeywords)
+	named := name.WithoutUnnamed(j.imported.keywords)
+	if named == name {
+		return nil
+	} else if !p.WithoutFlags {
+		return fmt.Errorf("nothing was restored, because the names of the keywords in %q are lost, as when a folder is deleted with a CONTROL directory outside the account; %w",
+			j.Folder().Path, ErrUnnamedKeywords)
 	}
+	j.name = named.String()
+	j.loseFlags(p, noteKeywords)
 	return nil
 }
 

@@ -23,10 +23,8 @@ type Item struct {
 	Overwritten bool `json:"overwritten,omitempty"` // the file was not deleted then, but had this text until a program changed it
 
 	Replaced string `json:"replaced,omitempty"` // the path of the changed or unreadable copy that a restore has removed
-	// LostKeywords means that the message lacks some keywords, or in an sdbox also its flags.
-	LostKeywords bool `json:"without_flags,omitempty"`
-	// KeywordsUnknown means that the message may have had keywords for which its folder had no letter.
-	KeywordsUnknown bool `json:"keywords_unknown,omitempty"`
+	// LostFlags means that the message may lack some keywords, or in an sdbox also its flags.
+	LostFlags bool `json:"without_flags,omitempty"`
 
 	Cause error `json:"-"` // of Error, if a copy or a directory has failed
 

@@ -4,18 +4,44 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/host/mountpoint"
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/mailrestore/mailmerge"
 )
 
 // removalTime is how long before its directory a file may have gone in the same removal.
 const removalTime = time.Minute
 
-const noteKeywords = "the names of some keywords are lost, or lie in a CONTROL directory that this restore does not have"
+const (
+	noteKeywords   = "the names of some keywords are lost, or lie in a CONTROL directory that this restore does not have"
+	noteAllLetters = "%q has 26 keywords or more; only Dovecot's index has those after the first 26, so its restored messages lack them"
+)
+
+// ErrUnnamedKeywords is the cause of a refusal that RestoreOptions.WithoutFlags lifts.
+var ErrUnnamedKeywords = errors.New("to restore the messages without those keywords, add --without-flags")
+
+// LostFlagsError is the number of messages that have returned, but may lack flags or keywords.
+type LostFlagsError int
+
+func (e LostFlagsError) Error() string {
+	return "the mail is back, but " + plural.Count(int(e), "message", "messages") + " may lack flags or keywords"
+}
+
+// CheckFlags takes the number of messages that may lack flags. It returns a LostFlagsError, unless the admin has accepted the loss.
+func (o RestoreOptions) CheckFlags(lost int) error {
+	if lost == 0 || o.WithoutFlags || o.DryRun {
+		return nil
+	}
+	return LostFlagsError(lost)
+}
+
+// loseFlags records that a message returns without some flags or keywords, and why.
+func (j *job) loseFlags(p *Plan, note string) {
+	j.lostFlags = true
+	p.Note(note)
+}
 
 // keywordSource is where the letters of a message are defined.
 type keywordSource struct {
@@ -49,56 +75,84 @@ func (p *Plan) keywordsOf(ctx context.Context, s keywordSource) (k maildir.Keywo
 	return s.deleted.Offer().Keywords(ctx)
 }
 
-const noteAllLetters = "%q has 26 keywords or more; only Dovecot's index has those after the first 26, so its restored messages lack them"
-
-// checkLetters reads the keywords of each source folder once. RenameKeywords reports a list that it cannot read.
-func (p *Plan) checkLetters(ctx context.Context, j *job) {
-	source := j.Folder()
-	if p.Tree.Salvage {
-		return
+// checkLetters takes the keywords of the message's old folder.
+func (j *job) checkLetters(p *Plan, names maildir.Keywords) {
+	if j.replaces == nil && names.IsFull() {
+		j.loseFlags(p, fmt.Sprintf(noteAllLetters, j.Folder().Path))
 	}
-	names, known := p.letters[source]
-	if !known {
-		names, _ = p.keywordsOf(ctx, keywordSourceIn(source, j.File))
-		p.letters[source] = names
-	}
-	j.checkLetters(p, names)
 }
 
-// checkLetters takes the keywords of the message's old folder. If they use all letters, the message may have had others.
-func (j *job) checkLetters(p *Plan, names maildir.Keywords) {
-	j.keywordsUnknown = j.replaces == nil && !slices.Contains(names[:], "")
-	if j.keywordsUnknown {
-		p.Note(fmt.Sprintf(noteAllLetters, j.Folder().Path))
+// earlierKeywords returns the names that the letters had in a message's old folder.
+func (p *Plan) earlierKeywords(ctx context.Context, j *job) (maildir.Keywords, error) {
+	from := keywordSourceIn(j.Folder(), j.File)
+	names, known := j.to.sources[from]
+	snapshotLacksList := j.Deleted == 0 && from.deleted == nil // a live list may give the letters other names
+	if known || snapshotLacksList {
+		return names, nil
 	}
+	names, err := p.keywordsOf(ctx, from)
+	if p.Tree.Salvage && mailmerge.IsDamaged(err) {
+		names = maildir.Keywords{}
+	} else if err != nil {
+		return names, fmt.Errorf("read the keywords of %s: %w", j.Folder().Path, err)
+	}
+	j.to.sources[from] = names
+	return names, nil
+}
+
+// mayHaveControl reports whether a message returns to its own folder, and a CONTROL directory may name its letters there.
+func (p *Plan) mayHaveControl(ctx context.Context, j *job, names maildir.Keywords) (bool, error) {
+	namesAreInFolder := names != (maildir.Keywords{}) || p.user != nil && p.user.Control == ""
+	if namesAreInFolder || p.Tree.Salvage || j.to.Path != j.Folder().Path {
+		return false, nil
+	}
+	live, err := mailmerge.ReadKeywords(ctx, p.Store, j.to.Path)
+	return live == maildir.Keywords{}, err
+}
+
+// dropUnnamed removes the letters without a name, which the live folder may use for other keywords.
+func (p *Plan) dropUnnamed(ctx context.Context, j *job, name mailmerge.Name, names maildir.Keywords) (mailmerge.Name, error) {
+	named := name.WithoutUnnamed(names)
+	if named == name {
+		return name, nil
+	}
+	keepsLetters, err := p.mayHaveControl(ctx, j, names)
+	switch {
+	case err != nil:
+		return name, err
+	case p.Tree.Salvage: // the rescue has its own note
+		j.lostFlags = true
+	case !keepsLetters || !p.returnsWhole():
+		j.loseFlags(p, noteKeywords)
+	}
+	if keepsLetters {
+		return name, nil
+	}
+	return named, nil
 }
 
 // renameKeywords translates a message's keyword letters, which are valid only in its old folder.
-func (p *Plan) renameKeywords(ctx context.Context, j *job) (err error) {
-	source, name, salvage := j.Folder(), mailmerge.ParseName(j.name), p.Tree.Salvage
-	sameLetters := !salvage && !source.Removed() && source.Path == j.to.Path && len(source.Keywords) == 0
-	if sameLetters || !name.HasKeywords() {
+func (p *Plan) renameKeywords(ctx context.Context, j *job) error {
+	name, salvage := mailmerge.ParseName(j.name), p.Tree.Salvage
+	if salvage && !name.HasKeywords() {
 		return nil
 	}
-	from := keywordSourceIn(source, j.File)
-	names, known := j.to.sources[from]
-	if !known {
-		if names, err = p.keywordsOf(ctx, from); salvage && mailmerge.IsDamaged(err) {
-			names = maildir.Keywords{}
-		} else if err != nil {
-			return fmt.Errorf("read the keywords of %s: %w", source.Path, err)
-		}
-		j.to.sources[from] = names
+	names, err := p.earlierKeywords(ctx, j)
+	if !salvage {
+		j.checkLetters(p, names)
 	}
-	if named := name.WithoutUnnamed(names); named != name && salvage { // the live folder may use those letters differently
-		name, j.lostKeywords = named, true
-	} else if named != name && (p.To.IsSet() || mountpoint.Within(p.Path, source.Path)) {
-		p.Note(noteKeywords)
+	if !name.HasKeywords() { // a list that cannot be read does not stop this message
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if name, err = p.dropUnnamed(ctx, j, name, names); err != nil {
+		return err
 	}
 	name.Flags, err = j.to.TranslateKeywords(ctx, name.Flags, names)
 	switch tooMany := errors.Is(err, mailmerge.ErrTooManyKeywords); {
 	case salvage && (tooMany || mailmerge.IsDamaged(err)):
-		j.lostKeywords = true
+		j.lostFlags = true
 	case tooMany:
 		return fmt.Errorf("%w; restore to a new folder with --to", err)
 	case err != nil:

@@ -25,10 +25,9 @@ type job struct {
 	header    []byte          // of a message that the mail server has encrypted
 	err       error           // unix.EEXIST itself if the file is not missing
 
-	flags           string // that Dovecot must give to an sdbox message
-	lostKeywords    bool
-	keywordsUnknown bool
-	imported        *imported // nil unless Dovecot adds the message
+	flags     string    // that Dovecot must give to an sdbox message
+	lostFlags bool      // see Item.LostFlags
+	imported  *imported // nil unless Dovecot adds the message
 }
 
 func (j *job) target() string { return filepath.Join(j.dir, j.name) }
@@ -74,7 +73,6 @@ type Plan struct {
 	names   map[*Dir]string // Dovecot's, for the folders of imported messages
 	quotas  doveadm.Quotas
 	flags   earlierFlags
-	letters map[*Dir]maildir.Keywords // see checkLetters
 }
 
 // NewPlan changes nothing. Files and dirs are the selected ones.
@@ -82,7 +80,7 @@ func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File,
 	if !r.DryRun { // only a dry run cannot see the files of its earlier plans
 		clear(r.claimed)
 	}
-	p := &Plan{Restore: r, Tree: t, Account: r.To.Account(t.Top.Path), origin: o, folders: map[string]*folder{}, made: map[string]bool{}, names: map[*Dir]string{}, flags: earlierFlags{}, letters: map[*Dir]maildir.Keywords{}}
+	p := &Plan{Restore: r, Tree: t, Account: r.To.Account(t.Top.Path), origin: o, folders: map[string]*folder{}, made: map[string]bool{}, names: map[*Dir]string{}, flags: earlierFlags{}}
 	if r.To.IsSet() { // the layout decides where that folder is
 		_ = p.open(ctx) // chooseWay returns a refusal, if there is mail to add
 	}

@@ -21,7 +21,7 @@ type RestoreOptions struct {
 	Shallow          bool      // restore only the files whose Item.Folder is the path, without subfolders
 	AllFiles         bool      // also restore the files of a live account that are not mail
 	SameOwner        bool      // an account that was created again belongs to the same person
-	WithoutFlags     bool      // restore messages although the names of their keywords are lost
+	WithoutFlags     bool      // accept that messages return without flags or keywords of which no record is left
 	ForRollback      bool      // leave replaced dbox files and edited copies, and treat the IMAP folder Trash like any other
 	Except           []string  // directories whose entries stay in the trash
 	OverwrittenSince time.Time // if set, it replaces the Period for the earlier texts of overwritten mail
@@ -61,20 +61,10 @@ type Restored struct {
 	Notes       []string `json:"notes,omitempty"` // what the admin still has to know or do
 }
 
-// WithoutFlags counts the restored messages that lack flags or keywords.
-func (r Restored) WithoutFlags() (n int) {
-	for _, it := range r.Restored {
-		if it.LostKeywords {
-			n++
-		}
-	}
-	return n
-}
-
-// KeywordsUnknown counts the restored messages that may lack keywords.
-func (r Restored) KeywordsUnknown() (n int) {
-	for _, it := range r.Restored {
-		if it.KeywordsUnknown {
+// CountLostFlags counts the items with LostFlags.
+func CountLostFlags(items []Item) (n int) {
+	for _, it := range items {
+		if it.LostFlags {
 			n++
 		}
 	}

@@ -109,8 +109,9 @@ func (p *Plan) findFlags(ctx context.Context, j *job) error {
 	if !p.KeepDeleted || p.ForRollback {
 		flags = slices.DeleteFunc(flags, func(flag string) bool { return flag == `\Deleted` })
 	}
-	if j.flags, j.lostKeywords = strings.Join(flags, " "), !found; !found && err == nil {
-		p.Note(noteSdboxFlags)
+	j.flags = strings.Join(flags, " ")
+	if !found && err == nil {
+		j.loseFlags(p, noteSdboxFlags)
 	}
 	return err
 }

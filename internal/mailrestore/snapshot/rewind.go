@@ -49,6 +49,7 @@ const (
 	Renamed     Action = "renamed"     // a folder
 	Moved       Action = "moved"       // a message
 	Flagged     Action = "flagged"     // a message
+	Untagged    Action = "untagged"    // a message that lacks an earlier keyword, because the snapshot has no name for it
 	Repaired    Action = "repaired"    // a damaged or missing file
 	Reverted    Action = "reverted"    // a setting
 	Owned       Action = "owned"       // the owner or the mode of a file, or of a directory and some of its contents
@@ -161,6 +162,23 @@ type pair struct {
 	live *mailmerge.Live
 }
 
+// earlierFlags returns the flags in the snapshot, and whether those are all. A letter without a name counts only
+// if the message still has it in the same folder. It may stand for another keyword otherwise.
+func (p pair) earlierFlags(names maildir.Keywords) (flags string, isWhole bool) {
+	earlier := mailmerge.ParseName(p.Name)
+	usable := earlier.WithoutUnnamed(names).Flags
+	if p.live.Folder() == p.Folder().Path {
+		usable += mailmerge.ParseName(filepath.Base(p.live.Path)).Flags
+	}
+	flags = strings.Map(func(flag rune) rune {
+		if !strings.ContainsRune(usable, flag) {
+			return -1
+		}
+		return flag
+	}, earlier.Flags)
+	return flags, flags == earlier.Flags
+}
+
 // RevertMessages gives the live messages their earlier folders and flags. The folders must exist.
 func (c *Comparison) RevertMessages(ctx context.Context) error {
 	byFolder := map[*merge.Dir][]pair{}
@@ -188,7 +206,11 @@ func (c *Comparison) revertFolder(ctx context.Context, dir *merge.Dir, pairs []p
 	changes, dirs := map[*mailmerge.Message]Change{}, []string{filepath.Join(dir.Path, "cur")}
 	for _, p := range pairs {
 		name := mailmerge.ParseName(filepath.Base(p.live.Path))
-		flags, err := folder.TranslateKeywords(ctx, mailmerge.ParseName(p.Name).Flags, keywords)
+		earlier, isWhole := p.earlierFlags(keywords)
+		if !isWhole {
+			r.Report(Change{Action: Untagged, Path: p.live.Path})
+		}
+		flags, err := folder.TranslateKeywords(ctx, earlier, keywords)
 		stays := p.live.Folder() == dir.Path
 		sameFlags := slices.Equal(slices.Sorted(slices.Values([]byte(name.Flags))), []byte(flags)) && !name.GainedSuffix(mailmerge.ParseName(p.Name))
 		if err == nil && stays && sameFlags {

@@ -23,6 +23,7 @@ type restorer struct {
 
 // Restore copies the entries at or below the path out of the trash, and removes them
 // from it. It replaces only changed and unreadable messages. Of several entries with one name, it takes the newest.
+// With a merge.LostFlagsError, the result is complete.
 func (m *Mount) Restore(ctx context.Context, opt merge.RestoreOptions) (merge.Restored, error) {
 	run, err := m.NewRestore(ctx, m.NewSequence(opt.DryRun, opt.DovecotConf), opt)
 	r := &restorer{Restore: run, trash: m}
@@ -47,6 +48,9 @@ func (m *Mount) Restore(ctx context.Context, opt merge.RestoreOptions) (merge.Re
 	}
 	if err == nil && !opt.ForRollback {
 		err = r.reportMdbox(ctx)
+	}
+	if err == nil && !opt.ForRollback { // a rollback goes on, and counts the messages at its end
+		err = opt.CheckFlags(merge.CountLostFlags(r.Result.Restored))
 	}
 	if !opt.DryRun {
 		outcome := err

@@ -279,10 +279,9 @@ func (s *files) readKeywords(dir string) (maildir.Keywords, error) {
 	return maildir.ParseKeywords(string(text)), err
 }
 
-// usesAllLetters reports whether a folder may have further keywords, which only Dovecot's index holds.
 func (s *files) usesAllLetters(f *folder) bool {
 	names, _ := s.readKeywords(f.id) // the messages that need the list report the error
-	return !slices.Contains(names[:], "")
+	return names.IsFull()
 }
 
 func (s *files) hasIndex(f *folder) bool {

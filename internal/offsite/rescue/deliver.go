@@ -89,7 +89,7 @@ func (a *account) record(n *node, it merge.Item) {
 		return
 	}
 	a.bytes.Add(it.Size)
-	if a.delivered = append(a.delivered, it.Path); it.LostKeywords {
+	if a.delivered = append(a.delivered, it.Path); it.LostFlags {
 		a.note(&a.report.LostKeywords, it.Path)
 	}
 }

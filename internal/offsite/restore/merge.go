@@ -78,6 +78,7 @@ func (r *driver) merge(ctx context.Context, s *source) error {
 	if err == nil && !m.found && m.Mount.Path != m.Mount.Root() {
 		err = m.notFound()
 	}
+	m.report.FlagsErr = m.options().CheckFlags(m.report.LostFlags)
 	if outcome := cmp.Or(err, m.report.Err()); !m.DryRun && m.Rollback != nil {
 		m.Mount.Record(ctx, audit.Rollback, merge.Period{}, m.report.files(), outcome, m.sourceWords()...)
 	} else if !m.DryRun {
@@ -302,6 +303,7 @@ func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, s *snapsh
 	}
 	restored, err := files.Run(ctx, doubt) // first, because a dbox may need attachments in the account
 	m.report.add(c, restored)
+	m.report.LostFlags += merge.CountLostFlags(restored.Restored)
 	m.r.result.LostFiles += s.Damaged()
 	for _, box := range c.Dboxes {
 		if err == nil {

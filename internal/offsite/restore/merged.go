@@ -27,7 +27,9 @@ type Merged struct {
 	Changes     []snapshot.Change `json:"changes,omitempty"` // of a rollback
 	Dbox        bool              `json:"-"`                 // the path has sdbox or mdbox mail
 
-	KeywordsUnknown int `json:"keywords_unknown,omitempty"` // those of Messages that may lack keywords
+	LostFlags int `json:"without_flags,omitempty"` // the messages that may lack flags or keywords
+
+	FlagsErr error `json:"-"` // see merge.RestoreOptions.CheckFlags
 }
 
 // File is a file or a message on the mount. A dbox message has no path.
@@ -56,7 +58,7 @@ func newMerged() *Merged {
 // Err summarizes the failures, or is nil.
 func (m *Merged) Err() error {
 	if len(m.Failed) == 0 {
-		return nil
+		return m.FlagsErr
 	}
 	return fmt.Errorf("%s could not be restored; fix the cause and repeat the command", plural.Count(len(m.Failed), "path", "paths"))
 }
@@ -75,7 +77,7 @@ func (m *Merged) join(part *Merged) {
 	m.Resized, m.Other = append(m.Resized, part.Resized...), append(m.Other, part.Other...)
 	m.Failed, m.Changes = append(m.Failed, part.Failed...), append(m.Changes, part.Changes...)
 	m.Directories, m.Present, m.Bytes, m.Dbox = m.Directories+part.Directories, m.Present+part.Present, m.Bytes+part.Bytes, m.Dbox || part.Dbox
-	m.KeywordsUnknown += part.KeywordsUnknown
+	m.LostFlags += part.LostFlags
 	for folder, n := range part.Moved {
 		m.Moved[folder] += n
 	}
@@ -108,7 +110,6 @@ func (m *Merged) add(c *snapshot.Comparison, r merge.Restored) {
 	m.Present += c.Messages() - c.Missing() + len(r.Existing)
 	m.Resized = append(m.Resized, c.Rewritten...)
 	m.Directories += r.Directories
-	m.KeywordsUnknown += r.KeywordsUnknown()
 	for folder, n := range c.Moved {
 		m.Moved[folder] += n
 	}

@@ -139,6 +139,7 @@ func (m *Merged) addRollback(r rollback.Result) {
 	if r.Compared != nil {
 		m.add(r.Compared, r.FromSnapshot)
 	}
+	m.LostFlags += r.LostFlags()
 	for _, c := range r.Changes {
 		m.change(c)
 	}
