@@ -263,6 +263,7 @@ func TestImportOfSiteLeavesNoPlainText(t *testing.T) {
 	u := newLayoutUser(t, s, "mail_plugins = quota mail_crypt\nmail_attribute_dict = file:%h/attributes\nplugin {\nmail_crypt_curve = prime256v1\nmail_crypt_save_version = 2\n}")
 	maildir := strings.TrimPrefix(u.home, s.mail+"/") + "/Maildir"
 	src := putFiles(t, s.base+"/old", maildir+"/cur/1700000000.a:2,", "CRYPTED\x03\x07", maildir+"/new/1700000001.b", "Subject: plain\n\ntext\n")
+	must(t, 0, "chown", "-R", fmt.Sprint(vmailID), src)
 	u.importInto(t, true, "it is not encrypted", src, s.mail)
 	if exists(u.home + "/Maildir") {
 		t.Error("the refused import has created the Maildir")

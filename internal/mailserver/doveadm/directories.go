@@ -17,26 +17,10 @@ import (
 // ErrUnnamed means that a directory belongs to no folder that Dovecot has, or could have.
 var ErrUnnamed = errors.New("the name of the folder in this directory is unknown")
 
-// Stores reports whether a path lies in the user's own mail location.
-func (u *User) Stores(path string) bool {
-	return mountpoint.Within(path, u.Root) || mountpoint.Within(path, u.Inbox)
-}
-
 // Derives reports whether a path lies in a separate directory for indexes or control files.
 func (u *User) Derives(path string) bool {
 	isSeparate := func(dir string) bool { return dir != u.Home && mountpoint.Within(path, dir) }
 	return isSeparate(u.Index) || isSeparate(u.Control)
-}
-
-// ControlOf returns the directory with the keywords and UIDs of the Maildir folder in a directory.
-func (u *User) ControlOf(dir string) string {
-	switch {
-	case u.Control == "" || !u.Stores(dir):
-		return dir
-	case dir == u.Inbox && u.Layout != dovecot.Indexed:
-		return filepath.Join(u.Control, ".INBOX")
-	}
-	return u.Control + strings.TrimPrefix(dir, u.Root)
 }
 
 // DirOf returns the directory of a folder, or "" if the user has no such folder.

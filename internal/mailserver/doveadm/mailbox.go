@@ -51,10 +51,22 @@ func (s *Server) UnmountedMailbox(ctx context.Context, account string) (*dovecot
 	return s.describeAbsent(account), nil
 }
 
-// MayEncrypt reports whether the general settings name mail_crypt.
-func (s *Server) MayEncrypt(ctx context.Context) bool {
-	s.Runs(ctx) // it reads the settings
-	return s.settings != nil && s.settings.MayEncrypt()
+// Intended is Mailbox, but also describes the user whom the account's path suggests if her mail is elsewhere.
+func (s *Server) Intended(ctx context.Context, account string) (*dovecot.Mailbox, error) {
+	m, err := s.Mailbox(ctx, account)
+	hasUser := m != nil && !m.Stopped
+	if err != nil || hasUser || !s.Runs(ctx) {
+		return m, err
+	}
+	for _, name := range dovecot.UserNames(account) {
+		if isPattern(name) {
+			break
+		}
+		if elsewhere, err := s.lookUp(ctx, name); exitCode(err) != exitNoUser {
+			return elsewhere, err
+		}
+	}
+	return m, nil
 }
 
 // isPattern reports whether doveadm would take a name for that of several users.

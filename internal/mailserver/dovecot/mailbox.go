@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/host/mountpoint"
 )
 
 // ScriptSuffix ends the file name of a Sieve script.
@@ -55,8 +56,9 @@ type Mailbox struct {
 	Sieve       []string // the scripts, and the link to the active one
 	SieveDriver string   // such as "dict"; "" if the scripts are files
 
-	Compressed, Encrypted bool // new mail is
-	GlobalKeys            bool // mail_crypt has keys that belong to no folder
+	Compressed, Encrypted  bool // new mail is
+	Decompresses, Decrypts bool // a plugin reads such mail
+	GlobalKeys             bool // mail_crypt has keys that belong to no folder
 
 	SpecialUse map[string][]string // the names of folders, by attributes such as \Sent; the preferred one is first
 	Shared     []Namespace
@@ -275,6 +277,27 @@ func (m *Mailbox) setLocation(location map[string]option) {
 
 // IsDbox reports whether the format is sdbox or mdbox.
 func (m *Mailbox) IsDbox() bool { return m.Format == "sdbox" || m.Format == "mdbox" }
+
+// Stores reports whether a path lies in the user's own mail location.
+func (m *Mailbox) Stores(path string) bool {
+	return mountpoint.Within(path, m.Root) || mountpoint.Within(path, m.Inbox)
+}
+
+// ControlOf returns the directory with the keywords and UIDs of the Maildir folder in a directory.
+func (m *Mailbox) ControlOf(dir string) string {
+	switch {
+	case m.Control == "" || !m.Stores(dir):
+		return dir
+	case dir == m.Inbox && m.Layout != Indexed:
+		return filepath.Join(m.Control, ".INBOX")
+	}
+	return m.Control + strings.TrimPrefix(dir, m.Root)
+}
+
+// FolderListLog returns the file without which the layout Indexed has no names for its folders.
+func (m *Mailbox) FolderListLog() string {
+	return filepath.Join(cmp.Or(m.Index, m.Root), defaultListIndex+".log")
+}
 
 func (m *Mailbox) diskSeparator() string {
 	switch m.Layout {

@@ -28,27 +28,27 @@ func TestWay(t *testing.T) {
 		want     string // Files, Doveadm or Refusal, for each Task
 		names    string
 	}{
-		{settings: header23 + "mail_plugins = quota acl fts\nmaildir_very_dirty_syncs = yes", want: "FFFF"},
-		{settings: location + "INDEX=/var/index/%u:INBOX=~/Maildir:LAYOUT=Maildir++", want: "FFFF"},
-		{settings: header24 + "mail_inbox_path = .\nmail_plugins {\nquota = yes\nmail_crypt = no\n}", want: "FFFF"},
-		{settings: location + "LAYOUT=fs", want: "DFFF"},
-		{settings: location + "UTF-8", want: "DDFF"},
-		{settings: location + "LAYOUT=index", want: "DDDR", names: "LAYOUT=index"},
-		{settings: location + "INBOX=~/in", want: "DDDR", names: "INBOX=~/in"},
-		{settings: location + "NOVEL=1", want: "DDDR", names: "NOVEL=1"},
-		{settings: header24 + "mail_control_path = ~/c", want: "DDDR", names: "mail_control_path"},
-		{settings: header24 + "namespace own {\ninbox = yes\nmailbox_list_layout = index\n}", want: "DDDR", names: "mailbox_list_layout"},
-		{settings: header23 + "mail_plugins = novel", want: "DDDR", names: "novel"},
-		{settings: header23 + "mail_plugins = zlib mail_crypt", want: "DDFF"},
-		{settings: header23 + "mail_plugins = mailbox_alias", want: "DDFF"},
-		{settings: header23, override: Field{"mail", "mdbox:~/m"}, want: "DDFF"},
-		{settings: header23, override: Field{"mail", "sdbox:~/m:LAYOUT=index"}, want: "DDRR", names: "LAYOUT=index"},
-		{settings: header24, override: Field{"mail_plugins/mail_compress", "yes"}, want: "DDFF"},
-		{settings: header23 + "protocol lmtp {\nmail_plugins = mail_crypt\n}", want: "RRFF", names: "mail_crypt"},
-		{settings: header23 + "protocol imap {\nmail_location = mdbox:~/m\n}", want: "RRRR", names: "protocol imap"},
+		{settings: header23 + "mail_plugins = quota acl fts\nmaildir_very_dirty_syncs = yes", want: "FFFFF"},
+		{settings: location + "INDEX=/var/index/%u:INBOX=~/Maildir:LAYOUT=Maildir++", want: "FFFFF"},
+		{settings: header24 + "mail_inbox_path = .\nmail_plugins {\nquota = yes\nmail_crypt = no\n}", want: "FFFFF"},
+		{settings: location + "LAYOUT=fs", want: "DFFFF"},
+		{settings: location + "UTF-8", want: "DDFFF"},
+		{settings: location + "LAYOUT=index", want: "DDDRF", names: "LAYOUT=index"},
+		{settings: location + "INBOX=~/in", want: "DDDRF", names: "INBOX=~/in"},
+		{settings: location + "NOVEL=1", want: "DDDRR", names: "NOVEL=1"},
+		{settings: header24 + "mail_control_path = ~/c", want: "DDDRF", names: "mail_control_path"},
+		{settings: header24 + "namespace own {\ninbox = yes\nmailbox_list_layout = index\n}", want: "DDDRF", names: "mailbox_list_layout"},
+		{settings: header23 + "mail_plugins = novel", want: "DDDRR", names: "novel"},
+		{settings: header23 + "mail_plugins = zlib mail_crypt", want: "DDFFF"},
+		{settings: header23 + "mail_plugins = mailbox_alias", want: "DDFFF"},
+		{settings: header23, override: Field{"mail", "mdbox:~/m"}, want: "DDFFF"},
+		{settings: header23, override: Field{"mail", "sdbox:~/m:LAYOUT=index"}, want: "DDRRR", names: "LAYOUT=index"},
+		{settings: header24, override: Field{"mail_plugins/mail_compress", "yes"}, want: "DDFFF"},
+		{settings: header23 + "protocol lmtp {\nmail_plugins = mail_crypt\n}", want: "RRFFF", names: "mail_crypt"},
+		{settings: header23 + "protocol imap {\nmail_location = mdbox:~/m\n}", want: "RRRRR", names: "protocol imap"},
 	} {
 		m, got := describe(t, c.settings, c.override), ""
-		for task := range RollBack + 1 {
+		for task := range CopyFiles + 1 {
 			way, err := m.Way(task)
 			got += string("FDR"[way])
 			if (err != nil) != (way == refused) || err != nil && !strings.Contains(err.Error(), c.names) {

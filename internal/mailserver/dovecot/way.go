@@ -19,6 +19,8 @@ const (
 	ReturnMail
 	// RollBack also moves, renames and removes files.
 	RollBack
+	// CopyFiles stores the unchanged files of another server. The caller checks that they fit the Mailbox.
+	CopyFiles
 )
 
 // Way says how a command does a Task.
@@ -33,20 +35,22 @@ const (
 )
 
 // ways has the Way for each Task.
-type ways [RollBack + 1]Way
+type ways [CopyFiles + 1]Way
 
-// Each row has the ways for AddMail, ReadMail, ReturnMail and RollBack. A setting without a row is unlisted.
+// Each row has the ways for AddMail, ReadMail, ReturnMail, RollBack and CopyFiles. A setting without a row is unlisted.
 var (
-	harmless      = ways{Files, Files, Files, Files}
-	nestedFolders = ways{ThroughDoveadm, Files, Files, Files}
+	harmless      = ways{Files, Files, Files, Files, Files}
+	nestedFolders = ways{ThroughDoveadm, Files, Files, Files, Files}
 	// A restore returns such files as they were.
-	ownEncoding = ways{ThroughDoveadm, ThroughDoveadm, Files, Files}
-	unlisted    = ways{ThroughDoveadm, ThroughDoveadm, ThroughDoveadm, refused}
+	ownEncoding = ways{ThroughDoveadm, ThroughDoveadm, Files, Files, Files}
+	// The Mailbox says where such a Maildir has its files.
+	ownPlaces = ways{ThroughDoveadm, ThroughDoveadm, ThroughDoveadm, refused, Files}
+	unlisted  = ways{ThroughDoveadm, ThroughDoveadm, ThroughDoveadm, refused, refused}
 	// A restore cannot stage the files of another format as a Maildir.
-	unlistedFormat  = ways{ThroughDoveadm, ThroughDoveadm, refused, refused}
-	hiddenToDoveadm = ways{refused, refused, refused, refused}
+	unlistedFormat  = ways{ThroughDoveadm, ThroughDoveadm, refused, refused, refused}
+	hiddenToDoveadm = ways{refused, refused, refused, refused, refused}
 	// Doveadm would store plain text, or could not read the mail.
-	pluginHiddenToDoveadm = ways{refused, refused, Files, Files}
+	pluginHiddenToDoveadm = ways{refused, refused, Files, Files, Files}
 )
 
 // harmlessOptions of the location move only files that no command reads or writes.
@@ -101,6 +105,8 @@ func (m *Mailbox) Way(task Task) (Way, error) {
 		return refused, Refuse("a rollback does not support Dovecot's setting %s; 'pillarbox restore' with the same --at adds the missing mail", strictest.setting)
 	case way == refused && task == ReturnMail:
 		return refused, Refuse("a restore cannot merge mail with Dovecot's setting %s; restore a copy of the account with 'pillarbox restore --account ACCOUNT --to DIR', and add its mail with 'doveadm import'", strictest.setting)
+	case way == refused && task == CopyFiles:
+		return refused, Refuse("it is unknown whether Dovecot shows copied files, because of its setting %s", strictest.setting)
 	case way == refused:
 		return refused, Refuse("this command does not support Dovecot's setting %s", strictest.setting)
 	case way == ThroughDoveadm && m.Stopped:
@@ -124,7 +130,8 @@ func (m *Mailbox) strictest(task Task) trait {
 }
 
 func (m *Mailbox) add(setting string, w ways) {
-	if w == unlisted && m.Format != "maildir" && m.Format != "" {
+	isOtherFormat := m.Format != "maildir" && m.Format != ""
+	if isOtherFormat && (w == unlisted || w == ownPlaces) {
 		w = unlistedFormat
 	}
 	m.traits = append(m.traits, trait{setting, w})
@@ -160,6 +167,8 @@ func (m *Mailbox) addLocationTraits(location map[string]option) {
 			m.add(o.setting, nestedFolders)
 		case name == "UTF-8":
 			m.add(o.setting, ownEncoding)
+		case name == "INBOX", name == "CONTROL", name == "LAYOUT" && m.Layout == Indexed:
+			m.add(o.setting, ownPlaces)
 		default:
 			m.add(o.setting, unlisted)
 		}
@@ -218,13 +227,8 @@ func (m *Mailbox) setPlugins(v values, filtered map[string]values) {
 		algorithm = set
 	}
 	m.escapes = m.escapes || slices.Contains(all, "listescape")
-	m.Compressed = method != "" && (slices.Contains(all, "zlib") || slices.Contains(all, "mail_compress"))
-	m.Encrypted = slices.Contains(all, "mail_crypt") && v["mail_crypt_save_version"] != "0" && algorithm != ""
-}
-
-// MayEncrypt reports whether a setting loads mail_crypt, or is one of its own.
-func (d *Settings) MayEncrypt() bool {
-	return slices.ContainsFunc(d.List, func(s Setting) bool {
-		return strings.Contains(s.Name+" "+s.Value, "mail_crypt") || strings.HasPrefix(s.Name, "crypt_")
-	})
+	m.Decompresses = slices.Contains(all, "zlib") || slices.Contains(all, "mail_compress")
+	m.Decrypts = slices.Contains(all, "mail_crypt")
+	m.Compressed = m.Decompresses && method != ""
+	m.Encrypted = m.Decrypts && v["mail_crypt_save_version"] != "0" && algorithm != ""
 }

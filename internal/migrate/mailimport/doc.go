@@ -3,7 +3,7 @@
 //
 // Run goes through the source three times: to count it (walk.go says what
 // everything becomes; mboxtree.go groups mbox files by user), to copy it (place.go), and to compare it with
-// the copy byte for byte (verify.go). For one user's mail, way.go asks Dovecot first. Every file is written to a temporary name
+// the copy byte for byte (verify.go). For one user's mail, way.go asks Dovecot first; copycheck.go does so for each user of a site. Every file is written to a temporary name
 // in its directory, given its owner, mode, attributes and times, made durable and
 // renamed (stager.go), so that a name in the destination always means a whole file.
 //

@@ -48,9 +48,7 @@ type mailbox struct {
 	hasUIDs     bool                      // the source brings a mail server's UID lists
 	files       []string                  // the imported messages; under run.mu
 
-	// See checkInAccount.
-	aboveAccounts string
-	converting    map[string]bool
+	aboveAccounts string // see checkInAccount
 }
 
 type plannedFolder struct {
@@ -61,7 +59,6 @@ type plannedFolder struct {
 // findMailbox finds out whose mail the destination is.
 func (r *run) findMailbox(ctx context.Context) (err error) {
 	o, box := &r.opt, &r.box
-	box.converting = map[string]bool{}
 	if !o.NoConvert && r.only == "" {
 		if err := r.findUser(ctx); err != nil {
 			return err
@@ -194,13 +191,12 @@ func (b *mailbox) shows(dir string) bool {
 const dboxAdvice = "it is in another storage format than the user's mailbox; write it to a zip with pillarbox export on its own server, unzip that, and import the result"
 
 // checkMailbox adds an obstacle if the user would not see the files.
-func (r *run) checkMailbox(ctx context.Context) {
+func (r *run) checkMailbox() {
 	box := &r.box
 	if box.aboveAccounts != "" {
 		r.note(Notice{Kind: Warning, Path: box.aboveAccounts, Obstacle: true,
 			Reason: "it lies above the accounts, so no user would see mail there; give a user's Maildir as the destination"})
 	}
-	box.checkOtherAccounts(ctx, r.opt.Dovecot, r.note)
 	r.checkHiddenFolders()
 	if box.user == nil || box.way != asFiles {
 		return
@@ -233,7 +229,7 @@ func (r *run) checkHiddenFolders() {
 	if converted {
 		advice = "import one user's mail into " + top + " with --mbox account"
 	}
-	r.note(Notice{Kind: Warning, Path: hidden[0], Obstacle: converted || len(hidden) == len(box.folders),
+	r.note(Notice{Kind: Warning, Path: hidden[0], Obstacle: box.user != nil || converted || len(hidden) == len(box.folders),
 		Reason: fmt.Sprintf("the mail server would not show the mail of %s, such as this one; %s", plural.Count(len(hidden), "folder", "folders"), advice)})
 }
 

@@ -107,7 +107,7 @@ func (r *run) all(ctx context.Context) (err error) {
 	if r.box.way == throughDoveadm {
 		return deliver(ctx, r)
 	}
-	r.checkMailbox(ctx)
+	r.checkMailbox()
 	bytes, messages := r.remaining()
 	r.checkQuotas(ctx, bytes, messages)
 	refusal := r.refuse(cmp.Or(r.box.checkAccountCopy(r.j.resumed), clashes.refusal, r.obstacle(), CheckSpace(r.opt.Dst, bytes+r.rep.SplitBytes)))

@@ -57,11 +57,11 @@ func (r *run) scan(ctx context.Context, clashes *clashes) error {
 		}
 	}
 	r.twins = newTwins(destination{dst: r.opt.Dst, root: r.dst(r.only), delete: r.opt.Delete, j: r.j, target: r.target}, &r.box, r.opt.Store, r.note)
-	plain := newPlainText(ctx, r)
+	copies := newCopyCheck(&r.opt, &r.box, r.j, r.note)
 	counts := map[string]*int64{} // of the Maildirs, in a dry run
 	w := r.newWalker(ctx, fail, func(e *entry) error {
 		r.countEntry(e)
-		plain.check(ctx, e, r.dst(e.rel))
+		copies.check(ctx, e)
 		if r.opt.DryRun {
 			r.listMailbox(e, counts)
 		}
@@ -82,6 +82,7 @@ func (r *run) scan(ctx context.Context, clashes *clashes) error {
 	if w.skippedFiles && r.rep.Files+r.rep.Mboxes+r.rep.EmlFiles == 0 {
 		r.note(Notice{Kind: Warning, Path: r.opt.Src, Obstacle: true, Reason: noMailAdvice})
 	}
+	r.rep.Unconfirmed = copies.unconfirmed()
 	err := r.twins.finish(ctx)
 	r.rep.Twins, r.rep.Moved = int64(len(r.twins.present)), int64(len(r.twins.misplaced))
 	return err

@@ -43,10 +43,8 @@ func (r *run) checkInAccount(e *entry) {
 		return
 	}
 	dir := r.dst(e.rel)
-	if account := r.opt.Store.AccountOf(filepath.Join(dir, "cur")); account == "" {
+	if r.opt.Store.AccountOf(filepath.Join(dir, "cur")) == "" {
 		r.box.aboveAccounts = cmp.Or(r.box.aboveAccounts, dir)
-	} else if r.opt.Dovecot != nil {
-		r.box.converting[account] = true
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -13,7 +12,6 @@ import (
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
-	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/mailserver/dovecot"
 )
 
@@ -158,18 +156,4 @@ func (b *mailbox) checkAccountCopy(resumed bool) error {
 		return nil
 	}
 	return fmt.Errorf("%q is a mailbox in use, and cannot take the files of another; write the source to a zip with pillarbox export, unzip that, and import the result", b.user.Root)
-}
-
-// checkOtherAccounts refuses converted mail for several users if one of them needs doveadm.
-func (b *mailbox) checkOtherAccounts(ctx context.Context, server *doveadm.Server, note func(Notice)) {
-	for _, account := range slices.Sorted(maps.Keys(b.converting)) {
-		user, how, err := server.Open(ctx, account, dovecot.AddMail)
-		if err == nil && how != dovecot.Files {
-			err = fmt.Errorf("because of Dovecot's setting %s, import the mail of each user by itself", user.Why(dovecot.AddMail))
-		}
-		if err != nil {
-			note(Notice{Kind: Warning, Path: account, Obstacle: true, Reason: err.Error()})
-			return
-		}
-	}
 }

@@ -1,0 +1,231 @@
+package mailimport
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/core/plural"
+	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/internal/mailserver/dovecot"
+)
+
+const adviceOneByOne = "give Dovecot the settings of the source's server, or import each user's Maildir or export by itself"
+
+// copyCheck finds the accounts in which Dovecot would not show copied files, or would have encrypted them.
+// It goes by Dovecot's description of each user, because opening the copies would change their UID lists.
+// Only the scan uses it.
+type copyCheck struct {
+	opt     *Options
+	box     *mailbox
+	journal *journal
+	note    func(Notice)
+
+	account  string           // of the last entry; the walk finishes one before the next
+	user     *dovecot.Mailbox // nil if the account needs no further look
+	unserved []string         // the accounts in which Dovecot does not look for mail
+}
+
+// newCopyCheck returns nil if there is nothing to check.
+func newCopyCheck(o *Options, box *mailbox, j *journal, note func(Notice)) *copyCheck {
+	if o.Dovecot == nil || o.Store.Point == "" || box.way == throughDoveadm {
+		return nil
+	}
+	return &copyCheck{opt: o, box: box, journal: j, note: note}
+}
+
+// check notes the first obstacle of each account. The receiver may be nil.
+func (c *copyCheck) check(ctx context.Context, e *entry) {
+	if c == nil {
+		return
+	}
+	path, isFile := filepath.Join(c.opt.Dst, e.rel), e.kind == fileKind || e.kind == linkKind
+	switch {
+	case e.kind == mboxKind && c.box.account == "":
+		path = filepath.Join(path, "cur", "message")
+	case !isFile, folderOfMessage(path) == "" && !maildir.IsDboxFile(path):
+		return
+	}
+	err := c.enter(ctx, c.opt.Store.AccountOf(path))
+	if err == nil && c.user != nil {
+		err = c.checkMail(e, path)
+	}
+	if err != nil {
+		c.user = nil
+		c.note(Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: err.Error()})
+	}
+}
+
+// enter asks Dovecot once for each account.
+func (c *copyCheck) enter(ctx context.Context, account string) (err error) {
+	if account == c.account {
+		return nil
+	}
+	c.account, c.user = account, nil
+	if account == "" {
+		return nil
+	}
+	if c.box.user != nil {
+		c.user = c.box.user.Mailbox
+	} else if err := c.opt.Dovecot.CheckConf(ctx); err != nil {
+		return err
+	} else if c.user, err = c.opt.Dovecot.Intended(ctx, account); err != nil {
+		return fmt.Errorf("cannot ask Dovecot how it stores this user's mail: %w", err)
+	}
+	if !c.isServed() && c.opt.Dovecot.Runs(ctx) {
+		c.unserved = append(c.unserved, account)
+	}
+	return nil
+}
+
+// isServed reports whether Dovecot has the user's mail in the store. It may still serve the source.
+func (c *copyCheck) isServed() bool { return c.user != nil && within(c.opt.Store.Point, c.user.Root) }
+
+// unconfirmed returns Report.Unconfirmed. The receiver may be nil.
+func (c *copyCheck) unconfirmed() string {
+	if c == nil || len(c.unserved) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("Dovecot does not look for mail in %s yet, such as %q; point it at the store, and repeat the command with --dry-run to check its settings",
+		plural.Count(len(c.unserved), "account", "accounts"), c.unserved[0])
+}
+
+// checkMail takes the path that a file of mail will have.
+func (c *copyCheck) checkMail(e *entry, path string) error {
+	if e.kind == mboxKind {
+		if way, err := c.user.Way(dovecot.AddMail); err != nil {
+			return err
+		} else if way != dovecot.Files {
+			return fmt.Errorf("because of Dovecot's setting %s, import the mail of each user by itself", c.user.Why(dovecot.AddMail))
+		}
+	} else if err := c.checkText(e); err != nil {
+		return err
+	}
+	isOnePlainMaildir := c.box.user != nil && c.box.way == asFiles // see checkMailbox
+	if isOnePlainMaildir || !c.isServed() || c.isPublic(path) {
+		return nil
+	}
+	if _, err := c.user.Way(dovecot.CopyFiles); err != nil {
+		return err
+	}
+	if !c.isInPlace(path) {
+		return fmt.Errorf("the user would not see it, because Dovecot has for %s the format %s with the layout %s in %q; %s", c.user.User, c.user.Format, c.user.Layout, c.user.Root, adviceOneByOne)
+	}
+	if missing := c.missingList(e, path); missing != "" {
+		return fmt.Errorf("its folder or keywords would have no names, because the copy would lack %q; %s", missing, adviceOneByOne)
+	}
+	if !c.user.Stopped && !canRead(c.user, &e.st) {
+		return fmt.Errorf("it belongs to user %d, and Dovecot reads the mail of %s as user %d; change the owner of the source or of the copies", e.st.Uid, c.user.User, c.user.UID)
+	}
+	return nil
+}
+
+func (c *copyCheck) isPublic(path string) bool {
+	return slices.ContainsFunc(c.user.Shared, func(n dovecot.Namespace) bool { return n.Path != "" && within(n.Path, path) })
+}
+
+// isInPlace reports whether Dovecot looks for mail at a path.
+func (c *copyCheck) isInPlace(path string) bool {
+	m, folder := c.user, folderOfMessage(path)
+	if folder == "" {
+		isMdbox := filepath.Base(filepath.Dir(path)) == maildir.MdboxStorage
+		isOwn := within(m.Root, path) || m.Alt != "" && within(m.Alt, path)
+		return m.IsDbox() && isOwn && isMdbox == (m.Format == "mdbox") && (isMdbox || isSpelledFor(m, strings.TrimPrefix(path, m.Root)))
+	}
+	name, isBelow := strings.CutPrefix(folder, m.Root+"/")
+	switch {
+	case m.Format != "maildir" && m.Format != "":
+		return false
+	case folder == m.Inbox:
+		return true
+	case !isBelow, m.Layout != dovecot.Nested && strings.Contains(name, "/"):
+		return false
+	}
+	return layoutOf(strings.Split(name, "/")[0]) == m.Layout && isSpelledFor(m, name)
+}
+
+// isSpelledFor reports whether the name of a folder's directory has the encoding that Dovecot expects.
+func isSpelledFor(m *dovecot.Mailbox, name string) bool {
+	decoded, isUTF7 := maildir.DecodeName(name)
+	if m.UTF8 {
+		return !isUTF7 || decoded == name
+	}
+	return isUTF7
+}
+
+// missingList returns a file that Dovecot needs to name a message's folder or keywords, and would not have.
+func (c *copyCheck) missingList(e *entry, path string) string {
+	var needed []string
+	if c.user.Layout == dovecot.Indexed {
+		needed = append(needed, c.user.FolderListLog())
+	}
+	if folder := folderOfMessage(path); folder != "" && mailmerge.ParseName(filepath.Base(path)).HasKeywords() {
+		needed = append(needed, filepath.Join(c.user.ControlOf(folder), maildir.KeywordsFile))
+	}
+	for _, list := range needed {
+		comesAlong := within(c.opt.Dst, list) && exists(c.opt.Src+list[len(c.opt.Dst):])
+		liesBeside := filepath.Dir(list) == folderOfMessage(path) && exists(filepath.Join(folderOfMessage(e.src), maildir.KeywordsFile))
+		if !comesAlong && !liesBeside && !exists(list) {
+			return list
+		}
+	}
+	return ""
+}
+
+func exists(path string) bool { return unix.Access(path, unix.F_OK) == nil }
+
+func canRead(m *dovecot.Mailbox, st *unix.Stat_t) bool {
+	asGroup := st.Gid == m.GID && st.Mode&unix.S_IRGRP != 0
+	return st.Uid == m.UID || asGroup || st.Mode&unix.S_IROTH != 0
+}
+
+// checkText compares the encryption and the compression of a file with Dovecot's plugins. An earlier run has checked its own copies.
+func (c *copyCheck) checkText(e *entry) error {
+	if rec, known := c.journal.file(e.rel); known && rec.size == e.st.Size && rec.mtime == mtimeOf(&e.st) {
+		return nil
+	}
+	head := firstMessage(e)
+	switch m := c.user; {
+	case len(head) == 0:
+	case m.Encrypted && !isEncrypted(head):
+		return fmt.Errorf("it is not encrypted, and a copy would stay so, although mail_crypt encrypts the mail of %s; to have Dovecot encrypt it, import that user's Maildir or export by itself", m.User)
+	case !c.isServed():
+	case !m.Decrypts && isEncrypted(head):
+		return fmt.Errorf("it is encrypted, and Dovecot does not load mail_crypt for %s; give Dovecot that plugin and the source's keys", m.User)
+	case !m.Decompresses && isCompressed(head):
+		return fmt.Errorf("it is compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin", m.User)
+	}
+	return nil
+}
+
+// isCompressed knows the formats of Dovecot: gzip, bzip2, Zstandard, xz and LZ4.
+func isCompressed(message []byte) bool {
+	return magic("\x1f\x8b", "BZh", "\x28\xb5\x2f\xfd", "\xfd7zXZ", "Dovecot-LZ4")(message)
+}
+
+// firstMessage returns the start of a Maildir message, or of the first one in a dbox file. The copy reports errors.
+func firstMessage(e *entry) []byte {
+	const dboxHeaders = 512
+	f, err := openFile(e.src, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK)
+	if err != nil {
+		return nil
+	}
+	head, err := io.ReadAll(io.LimitReader(f, dboxHeaders))
+	if errors.Join(err, f.Close()) != nil {
+		return nil
+	}
+	if maildir.IsDboxFile(e.src) { // the file and the message each have a line of headers
+		_, head, _ = bytes.Cut(head, []byte("\n"))
+		_, head, _ = bytes.Cut(head, []byte("\n"))
+	}
+	return head
+}
