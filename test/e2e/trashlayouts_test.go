@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,14 +54,15 @@ func (u layoutUser) wantTen(t *testing.T, folder, after string, flags ...imap.Fl
 // newUIDWarning is what Dovecot logs for a restored message.
 var newUIDWarning = regexp.MustCompile(slow.String() + `|Warning: .*Duplicate file entry`)
 
-func (u layoutUser) restoresMaildir(t *testing.T) {
+func (u layoutUser) restoresMaildir(t *testing.T, options ...string) {
 	const folder = "Entwürfe"
+	restore := func(args ...string) []string { return slices.Concat([]string{"trash", "restore"}, options, args) }
 	c, open := u.login(t, u.name, nil), u.login(t, u.name, nil)
 	fillFolder(t, c, folder)
 	selectBox(t, open, folder)
 	expungeAll(t, c, folder, 10)
 	wantOutput(t, false, "invoice 3", "trash", "ls", "--headers", u.home)
-	wantOutput(t, false, "files restored: 10", "trash", "restore", u.home+"/Maildir/"+folder)
+	wantOutput(t, false, "files restored: 10", restore(u.home+"/Maildir/"+folder)...)
 	for _, session := range []*imapclient.Client{open, c} {
 		harness.Eventually(t, "an open session shows ten new messages", func() bool {
 			ok(t, "NOOP", session.Noop().Wait())
@@ -73,11 +75,11 @@ func (u layoutUser) restoresMaildir(t *testing.T) {
 	cleanLog(t, u.log, nil, "retrying by re-reading", "Expunged message reappeared") // either can hide a message
 
 	ok(t, "DELETE", c.Delete(folder).Wait())
-	harness.Run(t, "trash", "restore", u.home)
+	harness.Run(t, restore(u.home)...)
 	u.wantTen(t, folder, "deleting the folder", "Tax")
 
 	expungeAll(t, c, folder, 10)
-	harness.Run(t, "trash", "restore", "--to", "Restored", u.home)
+	harness.Run(t, restore("--to", "Restored", u.home)...)
 	u.wantTen(t, "Restored", "a restore to another folder")
 	cleanLog(t, u.log, newUIDWarning, "Error:", "Corrupted", "Panic:", "Fatal:")
 }
@@ -96,12 +98,19 @@ func compressed(codec string) string {
 func testTrashLayouts(t *testing.T, s trashSite) {
 	for name, options := range map[string]string{
 		"plain": compressed("gz"), "nested": ":LAYOUT=fs" + compressed("zstd"), "index": ":INDEX=~/index" + compressed("bz2"),
-		"control": ":CONTROL=~/control:INDEX=~/index",
 	} {
 		t.Run(name, func(t *testing.T) {
 			newLayoutUser(t, s.site, "mail_location = maildir:~/Maildir"+options).restoresMaildir(t)
 		})
 	}
+	t.Run("control", func(t *testing.T) {
+		u := newLayoutUser(t, s.site, "mail_location = maildir:~/Maildir:CONTROL=~/control:INDEX=~/index")
+		u.restoresMaildir(t, "--dovecot-conf", u.conf)
+		// Only Dovecot knows where the keywords have their names. Without it, the letters stay, and the restore admits its doubt.
+		expungeAll(t, u.login(t, u.name, nil), "Restored", 10)
+		wantOutput(t, true, "10 messages may lack flags or keywords", "trash", "restore", u.home+"/Maildir/.Restored")
+		u.wantTen(t, "Restored", "a restore without Dovecot", "Tax")
+	})
 	t.Run("maildirsize", func(t *testing.T) {
 		u := newLayoutUser(t, s.site, "plugin {\nquota = maildir:User\nquota_rule = *:storage=1G\n}")
 		c := u.login(t, u.name, nil)
