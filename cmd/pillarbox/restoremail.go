@@ -228,13 +228,14 @@ func writeVersions(w io.Writer, versions []restore.Version) error {
 		case v.OtherFormat && v.Messages == 0:
 			counts = "?\t? (only Maildir and dbox can be counted)"
 		}
-		if v.OtherFormat && (v.Messages > 0 || v.Dbox) && v.Error == "" {
+		hasKnownFormat := v.Messages > 0 || v.Dbox
+		if v.OtherFormat && hasKnownFormat && v.Error == "" {
 			counts += " (without the accounts in other formats, such as mbox)"
 		}
 		if v.OtherFiles > 0 {
 			counts += fmt.Sprintf(" (other files that have changed or are missing, and may hold mail: %d)", v.OtherFiles)
 		}
-		if v.Partial && (v.Messages > 0 || v.Dbox) {
+		if v.Partial && hasKnownFormat {
 			counts += " (without the accounts that were lost or only partly restored)"
 		}
 		_, _ = fmt.Fprintf(t, "%s\t%s\n", formatTime(v.Time), counts)

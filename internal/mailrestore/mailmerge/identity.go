@@ -96,7 +96,8 @@ func SameOwner(earlier, live Owner, past Past) bool {
 	for i, was := range earlier.IDs() {
 		for j, is := range live.IDs() {
 			// In an old backup, the path may stand in for the time of creation.
-			if i+j > 0 && was.Ino == is.Ino && (was.Created == is.Created || samePath) {
+			sameCreation := was.Created == is.Created || samePath
+			if i+j > 0 && was.Ino == is.Ino && sameCreation {
 				return true
 			}
 		}

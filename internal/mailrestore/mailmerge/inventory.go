@@ -159,7 +159,8 @@ func (o Offer) isSame(l *Live) bool {
 
 // candidates returns the live messages that may be an offered one: in its folder, moved, and moved under another name.
 func (inv *Inventory) candidates(o Offer) (own, moved, renamed []*Live) {
-	spare := func(l *Live) bool { return inv.AnyCopy || !l.expected && !l.taken && !inv.isCopyOfNeighbor(l, o) }
+	standsForOther := func(l *Live) bool { return l.expected || l.taken || inv.isCopyOfNeighbor(l, o) }
+	spare := func(l *Live) bool { return inv.AnyCopy || !standsForOther(l) }
 	named := inv.Named(o.Name)
 	for _, l := range named {
 		if extended := nameKey(path.Base(l.Path)) != nameKey(o.Name); !extended && (l.Folder() == o.Folder || inv.AnyCopy) {

@@ -83,7 +83,7 @@ func (j *job) checkLetters(p *Plan, names maildir.Keywords) {
 }
 
 // earlierKeywords returns the names that the letters had in a message's old folder.
-func (p *Plan) earlierKeywords(ctx context.Context, j *job) (maildir.Keywords, error) {
+func (j *job) earlierKeywords(ctx context.Context, p *Plan) (maildir.Keywords, error) {
 	from := keywordSourceIn(j.Folder(), j.File)
 	names, known := j.to.sources[from]
 	snapshotLacksList := j.Deleted == 0 && from.deleted == nil // a live list may give the letters other names
@@ -101,7 +101,7 @@ func (p *Plan) earlierKeywords(ctx context.Context, j *job) (maildir.Keywords, e
 }
 
 // mayHaveControl reports whether a message returns to its own folder, and a CONTROL directory may name its letters there.
-func (p *Plan) mayHaveControl(ctx context.Context, j *job, names maildir.Keywords) (bool, error) {
+func (j *job) mayHaveControl(ctx context.Context, p *Plan, names maildir.Keywords) (bool, error) {
 	namesAreInFolder := names != (maildir.Keywords{}) || p.user != nil && p.user.Control == ""
 	if namesAreInFolder || p.Tree.Salvage || j.to.Path != j.Folder().Path {
 		return false, nil
@@ -111,12 +111,12 @@ func (p *Plan) mayHaveControl(ctx context.Context, j *job, names maildir.Keyword
 }
 
 // dropUnnamed removes the letters without a name, which the live folder may use for other keywords.
-func (p *Plan) dropUnnamed(ctx context.Context, j *job, name mailmerge.Name, names maildir.Keywords) (mailmerge.Name, error) {
+func (j *job) dropUnnamed(ctx context.Context, p *Plan, name mailmerge.Name, names maildir.Keywords) (mailmerge.Name, error) {
 	named := name.WithoutUnnamed(names)
 	if named == name {
 		return name, nil
 	}
-	keepsLetters, err := p.mayHaveControl(ctx, j, names)
+	keepsLetters, err := j.mayHaveControl(ctx, p, names)
 	switch {
 	case err != nil:
 		return name, err
@@ -137,7 +137,7 @@ func (p *Plan) renameKeywords(ctx context.Context, j *job) error {
 	if salvage && !name.HasKeywords() {
 		return nil
 	}
-	names, err := p.earlierKeywords(ctx, j)
+	names, err := j.earlierKeywords(ctx, p)
 	if !salvage {
 		j.checkLetters(p, names)
 	}
@@ -146,7 +146,7 @@ func (p *Plan) renameKeywords(ctx context.Context, j *job) error {
 	} else if err != nil {
 		return err
 	}
-	if name, err = p.dropUnnamed(ctx, j, name, names); err != nil {
+	if name, err = j.dropUnnamed(ctx, p, name, names); err != nil {
 		return err
 	}
 	name.Flags, err = j.to.TranslateKeywords(ctx, name.Flags, names)
