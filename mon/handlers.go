@@ -145,6 +145,7 @@ var handlers = []handler{
 	handle(monapi.GetBackupStatus, offsiteCommand((*offsite.Service).BackupStatus)),
 	handle(monapi.BackupMaxAge, offsiteCommand((*offsite.Service).SetMaxAge)),
 	handle(monapi.BackupPending, offsiteCommand(offsite.ReportPending(objstore.RetentionBackups))),
+	handle(monapi.ErasureAnnounce, offsiteCommand((*offsite.Service).AnnounceErasure)),
 	handle(monapi.ShipPending, offsiteCommand(offsite.ReportPending(objstore.RetentionHistory))),
 	handle(monapi.BackupVerified, offsiteCommand((*offsite.Service).ReportVerified)),
 	handle(monapi.BackupResult, offsiteCommand((*offsite.Service).ReportResult)),

@@ -9,10 +9,6 @@ import (
 // from which it was renamed. They begin at the root of the store. The oldest is first, and a zero byte ends each.
 const EarlierPathsAttr = LocalAttrPrefix + "earlier-paths"
 
-// CopiesAttr is like EarlierPathsAttr. It lists the paths in other volumes to which a program has tried
-// to rename the directory, or one in it. The program has then probably made a copy there.
-const CopiesAttr = LocalAttrPrefix + "copies"
-
 // maxEarlierPaths keeps the attribute below MaxXattr.
 const maxEarlierPaths = 15
 

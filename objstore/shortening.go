@@ -23,9 +23,6 @@ type Shortening struct {
 	To          int64         `json:"to"`
 	LeftSeconds int64         `json:"left_seconds"` // the least time until it applies
 
-	// Requested is the time of the newest erasure, in nanoseconds since 1970. Other kinds leave it 0.
-	Requested int64 `json:"requested,omitempty"`
-
 	// Only for trash rules and holds:
 	Dir   Ino    `json:"dir,omitempty"`
 	Epoch uint64 `json:"epoch,omitempty"` // of the map at the request

@@ -24,6 +24,9 @@ func eraseCommand() *cli.Command {
 	dovecotConf := func() cli.Flag {
 		return &cli.StringFlag{Name: "dovecot-conf", Usage: "configuration `FILE` for doveadm, which says what Dovecot keeps outside the account"}
 	}
+	cluster := func() cli.Flag {
+		return &cli.StringFlag{Name: "cluster", Usage: "`KIND` of this cluster, original or clone, on a host that has not written the last backup; a clone changes only its own store"}
+	}
 	return &cli.Command{
 		Name: "erase", Usage: "remove an account or a domain from the store, the trash and the backups", ArgsUsage: "PATH",
 		Description: "PATH need not exist any more. The command finds each account that has had this path, and asks about those that may be another customer's. " +
@@ -32,7 +35,7 @@ func eraseCommand() *cli.Command {
 			"Run it on a host that can write to the backup location.",
 		Flags: flags(&cli.BoolFlag{Name: "yes", Usage: "do not ask for confirmation"}, &cli.BoolFlag{Name: "dry-run", Usage: "only list the accounts"},
 			&cli.StringSliceFlag{Name: "owner", Usage: "of the accounts that may be another customer's, erase the one with this `ID` and keep the rest; repeat for each one, or give all or none"},
-			dovecotConf()),
+			cluster(), dovecotConf()),
 		Action: onEraseTarget(runErase),
 		Subcommands: []*cli.Command{
 			{
@@ -41,7 +44,7 @@ func eraseCommand() *cli.Command {
 			},
 			{
 				Name: "cancel", Usage: "keep an erased account in the backups, and let restores return it", ArgsUsage: "PATH",
-				Flags:  flags(&cli.StringFlag{Name: "id", Usage: "cancel the erasure with this `ID` from the audit log; PATH is then the mount point"}),
+				Flags:  flags(&cli.StringFlag{Name: "id", Usage: "cancel the erasure with this `ID` from the audit log; PATH is then the mount point"}, cluster()),
 				Action: onEraseTarget(cancelErasure),
 			},
 		},
@@ -52,6 +55,10 @@ func onEraseTarget(run func(c *cli.Context, t erase.Target, endProgress func()) 
 	return withOperands(func(c *cli.Context, args []string) error {
 		if target, err := os.Readlink(filepath.Clean(args[0])); err == nil && !c.IsSet("id") {
 			return usageError("%s is a symbolic link to %s; give the account's own path", terminal.Quote(args[0]), terminal.Quote(target))
+		}
+		kind := c.String("cluster")
+		if c.IsSet("cluster") && kind != originalCluster && kind != clonedCluster {
+			return usageError("--cluster must be %s or %s, not %q", originalCluster, clonedCluster, kind)
 		}
 		m, err := admin.OpenTrash(args[0])
 		if err != nil {
@@ -75,12 +82,41 @@ func onEraseTarget(run func(c *cli.Context, t erase.Target, endProgress func()) 
 				}
 				shown.show(activity, done, total)
 			},
+			IsOriginal: func(doubt string) (bool, error) {
+				if kind == "" {
+					endProgress()
+					if err := confirmOriginal(c, doubt); err != nil {
+						return false, err
+					}
+					kind = originalCluster
+				}
+				return kind == originalCluster, nil
+			},
 			Waiting: func(account string) {
 				endProgress()
 				_ = warn(c.App.ErrWriter, "waiting for a restore of "+terminal.Quote(account))
 			},
 		}, endProgress)
 	})
+}
+
+// The values of --cluster.
+const (
+	originalCluster = "original"
+	clonedCluster   = "clone"
+)
+
+// confirmOriginal lets a dry run, which changes nothing, show the plan of the original.
+func confirmOriginal(c *cli.Context, doubt string) error {
+	advice := fmt.Sprintf("add --cluster %s or --cluster %s", originalCluster, clonedCluster)
+	switch {
+	case c.Bool("dry-run"):
+		return warn(c.App.ErrWriter, doubt+"; the erasure will ask, unless you "+advice)
+	case attended(c) && !c.Bool("yes"):
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "Note: %s. On a clone, repeat the command with --cluster %s.\n", doubt, clonedCluster)
+		return askYesNo(c.App.ErrWriter, "Is this the original cluster?")
+	}
+	return usageError("nothing has changed: %s; %s", doubt, advice)
 }
 
 func runErase(c *cli.Context, t erase.Target, endProgress func()) error {
@@ -130,7 +166,8 @@ func askOwners(w io.Writer, p *erase.Plan) (chosen []string) {
 }
 
 func doubtText(d *erase.Doubt) string {
-	return fmt.Sprintf("owner %s: %s in the %s, created at %s, with %s; %s", d.ID, terminal.Quote(d.Path), d.Where, formatTime(d.Created), mailText(d.MailCount), terminal.Escape(d.Relation))
+	created := when(!d.Created.IsZero(), ", created at "+formatTime(d.Created))
+	return fmt.Sprintf("owner %s: %s in the %s%s, with %s; %s", d.ID, terminal.Quote(d.Path), d.Where, created, mailText(d.MailCount), terminal.Escape(d.Relation))
 }
 
 func mailText(c erase.MailCount) string {

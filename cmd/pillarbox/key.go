@@ -3,6 +3,8 @@ package main
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -13,6 +15,7 @@ import (
 	"pillarbox/internal/ops/adminapi"
 	"pillarbox/internal/ops/audit"
 	"pillarbox/internal/ops/erase"
+	"pillarbox/objstore"
 	"pillarbox/objstore/seal"
 )
 
@@ -148,7 +151,12 @@ func destroyKeys(c *cli.Context, args []string) error {
 		_, err = adminapi.Unpack(adminapi.Erasures.Call(c.Context, adminapi.Mount(m.Root()), adminapi.None{}))
 	}
 	if err == nil {
-		err = erase.Target{Mount: m}.NoteDestroyedKey(c.Context, destroy)
+		shown := startProgress(c.App.ErrWriter, "listing the accounts")
+		endProgress := sync.OnceFunc(shown.close)
+		err = erase.Target{Mount: m, Progress: shown.show}.NoteDestroyedKey(c.Context, func() error { endProgress(); return destroy() })
+		endProgress()
+	} else if errors.Is(err, objstore.Unavailable) {
+		err = fmt.Errorf("no key was destroyed: %w", err)
 	} else if failed := destroy(); failed != nil {
 		err = failed
 	} else {

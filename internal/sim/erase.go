@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"os"
@@ -68,7 +69,7 @@ func (a *admin) recordErasure(p *process, dataDir, user, location string) error 
 	top, err := p.lookup(domain.Ino, user)
 	a.must("find "+user, err)
 	c, records := p.stack.Load().Client, ship.NewErasures("/"+domainName+"/"+user, []objstore.Identity{objstore.IdentityOf(top)}, false)
-	a.must("record the erasure in the store", shipping.SaveErasure(a.ctx, c, records[0]))
+	a.must("record the erasure in the store", shipping.SaveErasure(a.ctx, c, noAlerts, records[0]))
 	backups, err := shipping.WriterOf(c, dataDir).Open(a.ctx, location, a.keyFile())
 	a.must("open the backups", err)
 	_, err = backups.AddErasures(a.ctx, records)
@@ -140,3 +141,6 @@ func (p *process) emptyTrash(top objstore.Ino) error {
 	}
 	return nil
 }
+
+// noAlerts stands for the monitors of a copy, which may have none.
+func noAlerts(context.Context, []string, map[string]string, any) error { return nil }

@@ -72,6 +72,7 @@ var released = []sample{
 	pin(TrashUnset, "trash unset 5 --defer=true --parent=1"),
 	pin(HoldSet, "hold set 5 /a 60 0 1 --defer=true"),
 	pin(BackupPending, `backup report pending [{"kind":"backup","name":"/b","from":9,"to":1,"left_seconds":5}]`),
+	pin(ErasureAnnounce, "erasure announce 70557e3e1ea4d28d"),
 	pin(ShipPending, "ship report pending null"),
 	pin(HoldList, "hold ls /a"),
 	pin(HoldExport, "hold export /a"),

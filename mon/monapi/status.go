@@ -29,7 +29,8 @@ type Status struct {
 	Shipping *ShippingStatus `json:"shipping,omitempty"` // of a cluster with the flag "shipped"
 	Site     *SiteStatus     `json:"site,omitempty"`     // of a cluster with a site role
 
-	Pending []objstore.Shortening `json:"pending_retentions,omitempty"`
+	Pending  []objstore.Shortening `json:"pending_retentions,omitempty"`
+	Erasures []AnnouncedErasure    `json:"recent_erasures,omitempty"`
 
 	Stop *StopReservation `json:"stop_reservation,omitempty"`
 

@@ -59,13 +59,20 @@ func (c *MailCount) Add(other MailCount) {
 	*c = MailCount{c.Accounts + other.Accounts, c.Messages + other.Messages, c.MdboxFiles + other.MdboxFiles, c.Uncounted + other.Uncounted}
 }
 
+// NewErasure returns a record for a path that lists no directory.
+func NewErasure(dir string) Erasure {
+	e := Erasure{Format: erasureFormat, ID: NewID()[:16], Time: time.Now().UTC(), Dirs: []objstore.Identity{}}
+	e.PathSum = e.sum(dir)
+	return e
+}
+
 // NewErasures returns the records for the directories that a path, from the root of the store, has stood for.
 func NewErasures(dir string, identities []objstore.Identity, keyOnly bool, kept ...objstore.Identity) (list Erasures) {
 	now := time.Now().UTC()
 	for len(identities)+len(kept) > 0 {
 		n, k := min(len(identities), maxIdentities), min(len(kept), maxKept)
-		e := Erasure{Format: erasureFormat, ID: NewID()[:16], Time: now, Dirs: identities[:n], Kept: kept[:k], KeyOnly: keyOnly}
-		e.PathSum = e.sum(dir)
+		e := NewErasure(dir)
+		e.Time, e.Dirs, e.Kept, e.KeyOnly = now, identities[:n], kept[:k], keyOnly
 		list, identities, kept = append(list, e), identities[n:], kept[k:]
 	}
 	return list

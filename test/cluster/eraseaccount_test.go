@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -51,5 +53,39 @@ func TestShippedHistoryObeysErasure(t *testing.T) {
 	out := r.run(r.with(restore("stayer")...)...)
 	if text, err := os.ReadFile(r.path("stayer/message")); string(text) != "stayer" || !strings.Contains(out, "restored") {
 		t.Errorf("the other account has %q, %v:\n%s", text, err, out)
+	}
+}
+
+// TestDestroyKeysRefusesBeforeItDestroys has another account in an unavailable group.
+func TestDestroyKeysRefusesBeforeItDestroys(t *testing.T) {
+	harness.Long(t)
+	c := bareCluster(t)
+	c.firstMetaGroups = 4
+	c.found(0)
+	c.asAdmin("balancer", "off")
+	c.asAdmin("pool", "set", "--force", "meta", "size", "1")
+	c.asAdmin("pool", "set", "meta", "pgs", "8")
+	osds := []*daemon{c.addOSD(0), c.addOSD(1), c.addOSD(2)}
+	osdOf, keys := c.awaitSoleReplicas(8), c.path("keys")
+	c.run("key", "create", "--key-file", keys)
+	point, _ := c.mount("mx", "key-file="+keys, "timeout=5s")
+	succeeds(t, os.Mkdir(point+"/example.org", 0o755))
+	c.run("key", "encrypt", point+"/example.org")
+	home, victim := "", -1
+	for i := 0; home == "" || victim < 0; i++ {
+		account := fmt.Sprintf("%s/example.org/u%d", point, i)
+		succeeds(t, os.Mkdir(account, 0o700))
+		if osd := osdOf[c.metaGroup(account)]; osd == osdOf[0] {
+			home = account
+		} else {
+			victim = osd
+		}
+	}
+	succeeds(t, put(home+"/message", []byte("text")))
+	osds[victim].Kill()
+
+	out, err := exec.Command(harness.Binary(t), "destroy-keys", "--yes", home).CombinedOutput()
+	if text, unreadable := os.ReadFile(home + "/message"); err == nil || !strings.Contains(string(out), "no key was destroyed") || string(text) != "text" {
+		t.Errorf("the command ends with %v, and the message with %v:\n%s", err, unreadable, out)
 	}
 }

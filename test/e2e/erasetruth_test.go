@@ -91,18 +91,6 @@ func TestEraseAsksAboutMovedAccounts(t *testing.T) {
 	wantOutput(t, false, "in all: 2 accounts with 2 messages", "erase", "report", home)
 }
 
-func TestEraseNamesCopyThatMoveHasMade(t *testing.T) {
-	s := newErasingSite(t)
-	gus, fay, garbage := s.writeInbox(t, "gus", 1), s.writeInbox(t, "fay", 1), s.mail+"/_garbage/2027"
-	s.backUp(t)
-	mkdir(t, garbage, 0, 0o755)
-	must(t, 0, "mv", gus, fay+"/Maildir", garbage)
-	wantOutput(t, true, "a move has made in "+garbage+"/gus: present", "erase", "--yes", gus)
-	wantOutput(t, true, "store and trash: present", "erase", "--yes", fay)
-	s.finishErasures(t)
-	wantOutput(t, false, "store and trash: unknown", "erase", "report", gus)
-}
-
 func TestFailedErasureLeavesAccountInBackups(t *testing.T) {
 	s := newErasingSite(t)
 	home, dir := s.writeInbox(t, "zelda", 1), s.base+"/backups"
@@ -250,16 +238,17 @@ func TestEraseDeletesOldCopyOfMigration(t *testing.T) {
 	}
 }
 
-func TestEraseDeletesAttachments(t *testing.T) {
-	text := func(seed byte) []byte {
-		data := make([]byte, 30_000)
-		_, _ = rand.NewChaCha8([32]byte{seed}).Read(data)
-		var lines []string
-		for line := range slices.Chunk([]byte(base64.StdEncoding.EncodeToString(data)), 76) {
-			lines = append(lines, string(line))
-		}
-		return fmt.Appendf(nil, "Subject: photo\nMIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=b\n\n--b\nContent-Type: image/png\nContent-Transfer-Encoding: base64\n\n%s\n--b--\n", strings.Join(lines, "\n"))
+func messageWithPhoto(seed byte) []byte {
+	data := make([]byte, 30_000)
+	_, _ = rand.NewChaCha8([32]byte{seed}).Read(data)
+	var lines []string
+	for line := range slices.Chunk([]byte(base64.StdEncoding.EncodeToString(data)), 76) {
+		lines = append(lines, string(line))
 	}
+	return fmt.Appendf(nil, "Subject: photo\nMIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=b\n\n--b\nContent-Type: image/png\nContent-Transfer-Encoding: base64\n\n%s\n--b--\n", strings.Join(lines, "\n"))
+}
+
+func TestEraseDeletesAttachments(t *testing.T) {
 	for _, format := range []string{"sdbox", "mdbox"} {
 		t.Run(format, func(t *testing.T) {
 			s := newErasingSite(t)
@@ -269,11 +258,19 @@ func TestEraseDeletesAttachments(t *testing.T) {
 			mkdir(t, dir+".alt", vmailID, 0o700)
 			other := u
 			other.name, other.home = "other@layouts.test", s.account(t, "layouts.test", "other", vmailID)
-			saveWithDoveadm(t, other, text(1))
+			saveWithDoveadm(t, other, messageWithPhoto(1))
 			others := filesBelow(t, dir)
-			saveWithDoveadm(t, u, text(1))
-			saveWithDoveadm(t, u, text(2))
+			saveWithDoveadm(t, u, messageWithPhoto(1))
+			saveWithDoveadm(t, u, messageWithPhoto(2))
 			u.doveadm(t, "altmove", "-u", u.name, "mailbox", "INBOX", "uid", "2")
+
+			own, copied := filesBelow(t, dir), u.home+".copy"
+			s.backUp(t)
+			s.restore(t, "restored", "--account", strings.TrimPrefix(u.home, s.mail), "--to", copied)
+			harness.Run(t, "erase", "--yes", "--dovecot-conf", u.conf, copied)
+			if left := filesBelow(t, dir); !slices.Equal(left, own) {
+				t.Fatalf("the erasure of a copy has left %q of %q", left, own)
+			}
 
 			out := harness.Run(t, "erase", "--yes", "--dovecot-conf", u.conf, u.home)
 			if left := filesBelow(t, dir); len(others) == 0 || !slices.Equal(left, others) {
@@ -304,6 +301,10 @@ func TestGrownSiteErases(t *testing.T) {
 
 	g.step("erase", func() {
 		args := slices.Concat([]string{"erase", "--yes", "--dovecot-conf", s1.dovecot.conf}, g.keys)
+		if out, err := g.Try("s1", append(args, domain)...); err == nil || !strings.Contains(out+err.Error(), "may be a clone") {
+			t.Fatalf("a host that writes no backups must ask whether it is a clone: %v\n%s", err, out)
+		}
+		args = append(args, "--cluster", "original")
 		if out, err := g.Try("s1", append(args, domain)...); err == nil || !strings.Contains(out+err.Error(), "_garbage/1") {
 			t.Fatalf("the command must ask about the moved account: %v\n%s", err, out)
 		}

@@ -15,7 +15,10 @@ func (m *mount) serveErasures(s *adminapi.Server) {
 	adminapi.ServeResult(s, adminapi.ListDirectories, func(ctx context.Context, _ none) (adminapi.Directories, error) {
 		return erase.ListDirectories(ctx, m.Client)
 	})
-	adminapi.ServeResult(s, adminapi.WhyNotWriter, func(ctx context.Context, mark ship.Mark) (string, error) {
+	adminapi.ServeResult(s, adminapi.DescribeDirectories, func(ctx context.Context, list []adminapi.Directory) ([]adminapi.Directory, error) {
+		return erase.DescribeDirectories(ctx, m.Client, list)
+	})
+	adminapi.ServeResult(s, adminapi.WhyNotWriter, func(ctx context.Context, mark ship.Mark) (adminapi.NotWriter, error) {
 		dataDir := ""
 		if m.Local != nil {
 			dataDir = m.Local.dir.Path
@@ -25,11 +28,11 @@ func (m *mount) serveErasures(s *adminapi.Server) {
 }
 
 func (m *mount) saveErasure(ctx context.Context, e ship.Erasure) (none, error) {
-	if err := shipping.SaveErasure(ctx, m.Client, e); err != nil {
+	if err := shipping.SaveErasure(ctx, m.Client, m.Command, e); err != nil {
 		return none{}, err
 	}
 	if err := shipping.ReportBackupShortenings(ctx, m.Client, m.Command); err != nil {
-		m.log.Warn("status and alerts will not show this erasure before the next backup", "err", err)
+		m.log.Warn("status will not show this erasure before the next backup", "err", err)
 	}
 	return none{}, nil
 }

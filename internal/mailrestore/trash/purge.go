@@ -2,6 +2,7 @@ package trash
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,6 +27,19 @@ func (m *Mount) Purge(ctx context.Context, p merge.Period, dryRun bool) (Purged,
 		m.Record(ctx, audit.TrashPurge, p, total.Files, err)
 	}
 	return total, err
+}
+
+// PurgeBelow deletes the trash of another path, which need not exist. It leaves the audit log to the caller.
+func (m *Mount) PurgeBelow(ctx context.Context, path string) error {
+	below := &Mount{Mount: new(*m.Mount)}
+	below.Path = path
+	err := below.eachTreeAtPath(ctx, func(*tree) error { return nil }) // purge would try other meanings of a missing path
+	if errors.Is(err, errNoSuchPath) {
+		return nil
+	} else if err == nil {
+		_, err = below.purge(ctx, merge.Period{}, false)
+	}
+	return err
 }
 
 func (m *Mount) purge(ctx context.Context, p merge.Period, dryRun bool) (total Purged, _ error) {

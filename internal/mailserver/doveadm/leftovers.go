@@ -19,6 +19,8 @@ type Leftover struct {
 	Certain bool
 	// IsAttachments marks the directory to which dboxfile.Record.Attachments refers.
 	IsAttachments bool
+	// GuessedUser is the user's name if only the account's own name suggests it, so that it may be another account's user.
+	GuessedUser string
 }
 
 // ErrUndescribed means that neither a running server nor its settings say where an account's user has data.
@@ -34,9 +36,16 @@ func (s *Server) Leftovers(ctx context.Context, account, dir string) (list []Lef
 	if m == nil {
 		return nil, ErrUndescribed
 	}
+	guessed := ""
+	if root := resolved(s.settings.DescribeStopped(m.User).Root); m.Stopped && !mountpoint.Within(root, account) {
+		hasMailElsewhere := root != "" && exists(root) // as the original of a drill has
+		guessed, certain = m.User, certain && !hasMailElsewhere
+	}
 	for _, p := range parts {
 		isAttachments := m.Attachments != "" && resolved(m.Attachments) == p.Path
-		list = append(list, Leftover{p, certain && s.isOwn(m, account, p.Path), certain, isAttachments})
+		isShared := s.isShared(m.User, p.Path)
+		p.Shared = p.Shared || isShared
+		list = append(list, Leftover{p, certain && !isShared && isOwn(m, account, p.Path), certain, isAttachments, guessed})
 	}
 	for _, path := range m.Paths() { // only a running server can expand hashes, and only for its users
 		isInHome := m.Home != "" && mountpoint.Within(*path, m.Home)
@@ -71,14 +80,24 @@ func (s *Server) tiedTo(ctx context.Context, account string) (_ *dovecot.Mailbox
 	return m, errors.Is(err, errNoUser)
 }
 
-// isOwn requires a path that a setting names, that is named after the user, and that contains nothing of another user.
-func (s *Server) isOwn(m *dovecot.Mailbox, account, path string) bool {
+// isOwn requires a path that a setting names, and that is named after the user.
+func isOwn(m *dovecot.Mailbox, account, path string) bool {
 	names := strings.Split(strings.TrimSuffix(path, dovecot.ScriptSuffix), "/")
 	local, domain, hasDomain := strings.Cut(m.User, "@")
 	isNamed := slices.Contains(names, m.User) || hasDomain && slices.Contains(names, local) && slices.Contains(names, domain)
 	isSet := slices.ContainsFunc(m.Paths(), func(p *string) bool { return !mountpoint.Within(*p, account) && resolved(*p) == path })
-	isShared := slices.ContainsFunc(s.settings.DescribeStopped("other-"+m.User).Paths(), func(p *string) bool { return mountpoint.Within(resolved(*p), path) })
-	return isNamed && isSet && !isShared && !mountpoint.Within(account, path)
+	return isNamed && isSet && !mountpoint.Within(account, path)
+}
+
+// isShared reports whether the settings put something of another user at or below a path.
+func (s *Server) isShared(user, path string) bool {
+	others := []string{"other-" + user, "other@" + user} // the name may be that of a domain
+	if local, _, hasDomain := strings.Cut(user, "@"); hasDomain {
+		others[1] = local + "@other.invalid"
+	}
+	return slices.ContainsFunc(others, func(other string) bool {
+		return slices.ContainsFunc(s.settings.DescribeStopped(other).Paths(), func(p *string) bool { return mountpoint.Within(resolved(*p), path) })
+	})
 }
 
 // resolved leaves a path alone if it cannot follow its links.

@@ -35,6 +35,7 @@ type testSite struct {
 	stored     monapi.Alerts
 	store, own []monapi.HealthCheck
 	pending    []objstore.Shortening
+	erasures   []monapi.AnnouncedErasure
 	cut        []string // the hosts that reach no monitor
 	errs       error
 
@@ -100,7 +101,7 @@ func (s *testSite) run(minutes int) {
 			if slices.Contains(s.cut, host) {
 				v.failStore(errors.New("no quorum"))
 			} else {
-				v.store, v.own, v.pending = s.store, s.own, s.pending
+				v.store, v.own, v.pending, v.erasures = s.store, s.own, s.pending, s.erasures
 			}
 			_, err := s.record(host).report(s.t.Context(), v, DefaultDelay)
 			s.errs = errors.Join(s.errs, err)

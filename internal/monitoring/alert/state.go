@@ -99,7 +99,7 @@ type Recipient struct {
 	To       Destination       `json:"to"`
 	Reported severities        `json:"reported,omitempty"` // in the last message
 	Sent     time.Time         `json:"sent,omitzero"`
-	Erasure  int64             `json:"erasure,omitempty"`  // the newest that it has heard of; see objstore.Shortening.Requested
+	Erasure  int64             `json:"erasure,omitempty"`  // the newest that it has heard of; the time of a monapi.AnnouncedErasure
 	Missed   []string          `json:"missed,omitempty"`   // the problems in messages that have failed since
 	Failures map[string]string `json:"failures,omitempty"` // of those messages, by host
 	Sender   string            `json:"sender,omitempty"`   // the host that is sending

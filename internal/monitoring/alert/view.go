@@ -30,6 +30,7 @@ type view struct {
 	store      []monapi.HealthCheck // the same on every host
 	own        []monapi.HealthCheck // of this host's mounts and its connection
 	pending    []objstore.Shortening
+	erasures   []monapi.AnnouncedErasure
 	blind      bool // the store has not responded
 	stopped    bool // a single-node store is known not to run
 
@@ -80,7 +81,7 @@ func (v *view) read(ctx context.Context, s Store) {
 		v.stopped = v.singleNode && errors.Is(err, fault.NotRunning)
 		return
 	}
-	v.store, v.pending = st.Checks, st.Pending
+	v.store, v.pending, v.erasures = st.Checks, st.Pending, st.Erasures
 	if v.singleNode {
 		return
 	}

@@ -43,9 +43,7 @@ func (r *driver) restoreAccount(ctx context.Context, s *source) error {
 		opt := export.Options{Quota: lost, Above: reach.OnlyRoot} // a backup does not show what protects the mount point
 		var unskipped error
 		if !inPlace && !lost {
-			if r.result.Account, err = rd.export(ctx, to, opt); err == nil {
-				err = rd.checkCopy(ctx, account, to.Dir)
-			}
+			r.result.Account, err = rd.exportCopy(ctx, account, to, opt)
 		} else if opt.Above, err = rd.above(ctx, account.ino); err == nil {
 			r.result.Account, unskipped, err = rd.exportLive(ctx, to, opt, "")
 		}
@@ -55,7 +53,7 @@ func (r *driver) restoreAccount(ctx context.Context, s *source) error {
 		return errors.Join(err, unskipped)
 	})
 	if !lost && isAccount(to.Dir) {
-		r.opt.Log.Warn("the copy is a separate account, and erasing the original does not reach it; after use, remove it and run 'pillarbox trash purge' on it", "path", to.Dir)
+		r.opt.Log.Warn("the copy is a separate account; after use, remove it and run 'pillarbox trash purge' on it", "path", to.Dir)
 	}
 	return err
 }

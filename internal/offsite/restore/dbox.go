@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
+	"pillarbox/internal/mailrestore/lockfile"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/rollback"
 	"pillarbox/internal/mailrestore/snapshot"
@@ -114,8 +116,20 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 		if err != nil {
 			return err
 		}
+		if err := d.checkStillThere(ctx, rd); err != nil {
+			return err
+		}
 		return fn(old)
 	})
+}
+
+// checkStillThere keeps doveadm from creating a box again that was removed while a dry run, which has no lock, read the backup.
+func (d *dboxMerge) checkStillThere(ctx context.Context, rd *reader) error {
+	if _, err := os.Lstat(d.box.Path); d.gone || !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	account := rootEntry{path: strings.TrimPrefix(d.snapshot.Path, d.Mount.Root()), ino: d.snapshot.Top}
+	return cmp.Or(rd.checkNotErased(ctx, account), fmt.Errorf("%q: %w", d.box.Path, lockfile.ErrChanged))
 }
 
 // findUser fails unless the box is the mail location of a Dovecot user, in a layout that a merge knows.

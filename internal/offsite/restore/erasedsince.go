@@ -22,6 +22,8 @@ import (
 //
 //	The erasure writes its record. It then takes the lock of each account that it removes, and
 //	finally looks for new successors, which it removes too.
+//
+// A copy in another place has a note instead of the mark; see exportCopy.
 
 var errErasedSince = errors.New("was erased while this command ran")
 

@@ -10,6 +10,7 @@ import (
 
 	"pillarbox/internal/core/grace"
 	"pillarbox/internal/ops/adminapi"
+	"pillarbox/mon/monapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
 	"pillarbox/objstore/ship"
@@ -57,8 +58,15 @@ func parseErasures(attributes []string, get func(string) ([]byte, error)) (list 
 	return list, nil
 }
 
-// SaveErasure adds a record to a store, or replaces it.
-func SaveErasure(ctx context.Context, c *client.Client, e ship.Erasure) error {
+// SaveErasure adds a record to a store, or replaces it. It first tells the monitors, so that no erasure goes without an alert.
+func SaveErasure(ctx context.Context, c *client.Client, mons monapi.Sender, e ship.Erasure) error {
+	if e.IsPending() {
+		ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+		defer cancel()
+		if err := monapi.ErasureAnnounce.Send(ctx, mons, monapi.ErasureID{ID: e.ID}); err != nil {
+			return fmt.Errorf("request the alert from the monitors, which must be running and upgraded: %w", err)
+		}
+	}
 	e.Received, e.Done = time.Time{}, time.Time{}
 	value, err := json.Marshal(e)
 	if err == nil {
@@ -78,7 +86,7 @@ func (s BackupStore) erase(ctx context.Context, book *locationBook, backups *shi
 		return err
 	}
 	for _, e := range all.Updates(own) {
-		err = errors.Join(err, SaveErasure(ctx, s.Client, e))
+		err = errors.Join(err, SaveErasure(ctx, s.Client, s.About.Users, e))
 	}
 	waiting := all.Where(ship.Erasure.IsPending)
 	pending := waiting
@@ -119,11 +127,8 @@ func nextErasure(pending ship.Erasures) (next erasing) {
 // pendingErasures describes the erasures that a location has yet to complete, or returns nil. They include
 // those of the store that are newer than the location's last backup.
 func (r locationRecord) pendingErasures(own ship.Erasures) *objstore.Shortening {
-	next, newest := r.Erasing, time.Time{}
-	for _, e := range own.Where(ship.Erasure.IsPending) {
-		if e.Time.After(newest) {
-			newest = e.Time
-		}
+	next, pending := r.Erasing, own.Where(ship.Erasure.IsPending)
+	for _, e := range pending {
 		if !e.Time.After(r.Newest) {
 			continue
 		}
@@ -132,11 +137,11 @@ func (r locationRecord) pendingErasures(own ship.Erasures) *objstore.Shortening 
 		}
 		next.Count++
 	}
-	if next.IsZero() || newest.IsZero() { // all were cancelled
+	if next.IsZero() || len(pending) == 0 { // all were cancelled
 		return nil
 	}
 	left := max(0, time.Until(next.Received.Add(grace.Period)))
-	return &objstore.Shortening{Kind: objstore.RetentionErasure, Name: r.Path, From: int64(next.Count), LeftSeconds: int64(left.Seconds()), Requested: newest.UnixNano()}
+	return &objstore.Shortening{Kind: objstore.RetentionErasure, Name: r.Path, From: int64(next.Count), LeftSeconds: int64(left.Seconds())}
 }
 
 // KeepsDeleted implements pool.Retainer.

@@ -28,6 +28,7 @@ type locationRecord struct {
 	Bookmark ship.Bookmark `json:"bookmark"`
 	Store    string        `json:"store,omitempty"` // the FSID of the last writer
 	Place    string        `json:"place,omitempty"` // see placeOf
+	Origin   origin        `json:"origin,omitzero"`
 	Verified verification  `json:"verified,omitzero"`
 	Locks    lockPass      `json:"locks,omitzero"`
 
@@ -95,6 +96,7 @@ func (l *locationBook) Load(ctx context.Context, id string) (ship.Bookmark, erro
 
 func (l *locationBook) Save(ctx context.Context, id string, b ship.Bookmark) error {
 	l.record.Bookmark, l.record.Path, l.record.Place, l.record.Newest = b, l.path, l.place, time.Now()
+	l.record.Origin = originOf(l.client.Map())
 	l.record.Store, l.record.Writer = l.client.Map().FSID, cmp.Or(l.writer, l.record.Writer)
 	return writeRootAttr(ctx, l.client, locationPrefix+id, l.record)
 }

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"sync/atomic"
 
 	"pillarbox/internal/ops/adminapi"
@@ -20,7 +22,7 @@ import (
 // credentials. Every location is therefore opened behind a gate, which only this package can open:
 //
 //	Backup       after locationBook.admit
-//	Writer.Open  if the store has written the location's last backup
+//	Writer.Open  if the store has written the location's last backup; if it cannot know, after Guarded.Settle
 //	PruneBackups for deletions only; it acts for an admin who names the location, and for no store
 //
 // Anyone may request a repair, which changes no backup. Shipped data has its own guard, ship.Guard.
@@ -119,37 +121,69 @@ func placeOf(dir string) string {
 	return host + ":" + dir
 }
 
-// WhyNotWriter returns the reason for which a store may not change a location outside a backup, or "".
+// origin says where the last backup of a cluster has run. An idle clone has the original's bookmark,
+// and so differs only in its machines or its addresses.
+type origin struct {
+	Machine  string `json:"machine"`
+	Monitors string `json:"monitors,omitempty"`
+}
+
+func originOf(cm *objstore.Map) origin {
+	var addresses []string
+	for _, m := range cm.Mons {
+		addresses = append(addresses, m.Addr)
+	}
+	return origin{Machine: placeOf(""), Monitors: strings.Join(slices.Sorted(slices.Values(addresses)), " ")}
+}
+
+// doubt returns "" only on the machine that has written the backup. A cluster's other hosts cannot tell whether they were cloned.
+func (o origin) doubt(here origin) string {
+	switch {
+	case o == origin{}:
+		return "an older release has written the last backup there"
+	case o.Machine != here.Machine:
+		return "another machine has written the last backup there"
+	case o.Monitors != here.Monitors:
+		return "the monitors had other addresses at the last backup there"
+	}
+	return ""
+}
+
+// WhyNotWriter says why a store may not change a location outside a backup. Its result is empty if the store may.
 // The mark must have been read before the call. DataDir is "" for a cluster.
-func WhyNotWriter(ctx context.Context, c *client.Client, dataDir string, mark ship.Mark) (string, error) {
+func WhyNotWriter(ctx context.Context, c *client.Client, dataDir string, mark ship.Mark) (why adminapi.NotWriter, _ error) {
 	var r locationRecord
 	if err := readRootAttr(ctx, c, locationPrefix+mark.ID, &r); err != nil {
-		return "", err
+		return why, err
 	}
-	switch moved := dataDir != "" && r.Place != "" && r.Place != placeOf(dataDir); {
+	switch {
 	case !r.isOwn(c.Map(), mark):
-		return "the location belongs to another store, of which this one is a copy; if that store is gone, continue its backups with --adopt", nil
+		why.Refusal = "the location belongs to another store, of which this one is a copy; if that store is gone, continue its backups with --adopt"
 	case !r.Bookmark.Includes(mark.Bookmark):
-		return "another copy of this store has written the last backup there, or this store has gone back in time", nil
-	case moved:
-		return fmt.Sprintf("the store in %s has written the last backup there, and this one may be its clone; if the store has moved, run a backup", r.Place), nil
+		why.Refusal = "another copy of this store has written the last backup there, or this store has gone back in time"
+	case dataDir == "":
+		why.Doubt = r.Origin.doubt(originOf(c.Map()))
+	case r.Place != "" && r.Place != placeOf(dataDir):
+		why.Refusal = fmt.Sprintf("the store in %s has written the last backup there, and this one may be its clone; if the store has moved, run a backup", r.Place)
 	}
-	return "", nil
+	return why, nil
 }
 
 // Writer is a running store that wants to change a backup location outside a backup.
 type Writer struct {
-	whyNot func(context.Context, ship.Mark) (string, error)
+	whyNot func(context.Context, ship.Mark) (adminapi.NotWriter, error)
 }
 
 // WriterOf takes the client of a store. DataDir is "" for a cluster.
 func WriterOf(c *client.Client, dataDir string) Writer {
-	return Writer{func(ctx context.Context, mark ship.Mark) (string, error) { return WhyNotWriter(ctx, c, dataDir, mark) }}
+	return Writer{func(ctx context.Context, mark ship.Mark) (adminapi.NotWriter, error) {
+		return WhyNotWriter(ctx, c, dataDir, mark)
+	}}
 }
 
 // WriterAt asks the process of a mount.
 func WriterAt(mount adminapi.Target) Writer {
-	return Writer{func(ctx context.Context, mark ship.Mark) (string, error) {
+	return Writer{func(ctx context.Context, mark ship.Mark) (adminapi.NotWriter, error) {
 		return adminapi.Unpack(adminapi.WhyNotWriter.Call(ctx, mount, mark))
 	}}
 }
@@ -159,6 +193,8 @@ type Guarded struct {
 	*ship.Backups
 	// Refusal says why the store may only read the location, or is nil. Each write fails with it.
 	Refusal error
+	// Doubt says why a cluster may be a clone, or is "". Each write fails until Settle.
+	Doubt string
 
 	location *location
 }
@@ -173,13 +209,27 @@ func (w Writer) Open(ctx context.Context, path, keyFile string) (*Guarded, error
 	if err != nil {
 		return nil, err
 	}
-	switch reason, err := w.whyNot(ctx, backups.Mark()); {
+	why, err := w.whyNot(ctx, backups.Mark())
+	switch {
 	case err != nil:
 		return nil, fmt.Errorf("check whose location it is: %w", err)
-	case reason != "":
-		l.gate.refusal = errors.New(reason)
-	default:
+	case why.Refusal != "":
+		l.gate.refusal = errors.New(why.Refusal)
+	case why.Doubt == "":
 		l.gate.access = asOwner
 	}
-	return &Guarded{backups, l.gate.refusal, l}, nil
+	return &Guarded{backups, l.gate.refusal, why.Doubt, l}, nil
+}
+
+// Settle ends a Doubt with the admin's answer. It never lifts a Refusal.
+func (g *Guarded) Settle(isOriginal bool) {
+	switch {
+	case g.Doubt == "":
+	case isOriginal:
+		g.location.gate.access = asOwner
+	default:
+		g.Refusal = errors.New("this cluster is a clone of the one that writes them")
+		g.location.gate.refusal = g.Refusal
+	}
+	g.Doubt = ""
 }

@@ -27,6 +27,9 @@ func (a Accounts) Destroy(ctx context.Context, path string, confirmed bool) erro
 	_, err := os.Lstat(path)
 	found := !errors.Is(err, fs.ErrNotExist)
 	if found {
+		if err := a.checkTrash(ctx, path); err != nil {
+			return fmt.Errorf("no key was destroyed, because the trash cannot be read: %w", err)
+		}
 		if err := destroyLive(path, confirmed); err != nil {
 			return err
 		}
@@ -49,6 +52,22 @@ func (a Accounts) Destroy(ctx context.Context, path string, confirmed bool) erro
 	})
 	if err == nil && !found {
 		return fmt.Errorf("%s is not an encrypted account, on a mount or in its trash: %w", path, objstore.NotFound)
+	}
+	return err
+}
+
+// checkTrash makes the reads that follow the destruction of a live account's key.
+func (a Accounts) checkTrash(ctx context.Context, path string) error {
+	m, err := trash.Open(path, a.Trash)
+	if err != nil {
+		return nil //nolint:nilerr // destroyLive or withRemovedKeys explains it
+	}
+	defer m.Close()
+	if _, err = m.RemovedKeys(ctx); err == nil {
+		_, err = m.Purge(ctx, merge.Period{}, true)
+	}
+	if trash.IsOutOfReach(err) {
+		return nil
 	}
 	return err
 }

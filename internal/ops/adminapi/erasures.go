@@ -15,14 +15,20 @@ var (
 		endpoint: endpoint{http.MethodPost, "/erasures/save", auditedByCaller(audit.Erase, audit.EraseCancel, audit.DestroyKeys)},
 	}
 	// WhyNotWriter returns the result of shipping.WhyNotWriter.
-	WhyNotWriter    = Route[ship.Mark, Result[string]]{endpoint{http.MethodPost, "/backup/writer", readOnly}, 0}
-	ListDirectories = Route[None, Result[Directories]]{endpoint{http.MethodGet, "/erasures/directories", readOnly}, 0}
+	WhyNotWriter = Route[ship.Mark, Result[NotWriter]]{endpoint{http.MethodPost, "/backup/writer", readOnly}, 0}
+	// ListDirectories reads only the root volume. DescribeDirectories completes some of its entries, and omits those that are gone.
+	ListDirectories     = Route[None, Result[Directories]]{endpoint{http.MethodGet, "/erasures/directories", readOnly}, 0}
+	DescribeDirectories = Route[[]Directory, Result[[]Directory]]{endpoint{http.MethodPost, "/erasures/describe", readOnly}, 0}
 )
+
+// NotWriter says why a store may not write to a backup location, or why only the admin can know.
+type NotWriter struct{ Refusal, Doubt string }
 
 // Directories are the accounts of a store, and the directories above them, also the removed ones.
 type Directories struct {
 	FSID       string
 	HasStandby bool
+	Copies     []byte      // Directory.Copies of the root directory, which is not listed
 	List       []Directory // each before those in it
 }
 
@@ -37,6 +43,6 @@ type Directory struct {
 	Files int            `json:",omitempty"`
 	Mail  ship.MailCount `json:",omitzero"`
 
-	// These are the values of mailmerge.FormerAttr, objstore.EarlierPathsAttr, objstore.CopiesAttr and migration.OriginAttr.
-	Former, Earlier, Copies, Origin []byte `json:",omitempty"`
+	// These are the values of mailmerge.FormerAttr, objstore.EarlierPathsAttr and migration.OriginAttr, and of all attributes of package copynote.
+	Former, Earlier, Origin, Copies []byte `json:",omitempty"`
 }

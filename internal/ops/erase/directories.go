@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
+	"pillarbox/internal/core/copynote"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/migrate/migration"
@@ -23,6 +25,7 @@ import (
 type state interface {
 	GetAttr(ctx context.Context, ino objstore.Ino) (objstore.Attr, error)
 	GetXattr(ctx context.Context, ino objstore.Ino, name string) ([]byte, error)
+	ListXattr(ctx context.Context, ino objstore.Ino) ([]string, error)
 	// readers returns how many directories may be read at once.
 	readers() int
 }
@@ -39,6 +42,39 @@ func (b backedUp) GetXattr(_ context.Context, ino objstore.Ino, name string) ([]
 	return volume.GetXattr(b.View, ino, name)
 }
 
+func (b backedUp) ListXattr(_ context.Context, ino objstore.Ino) ([]string, error) {
+	return volume.ListXattr(b.View, ino)
+}
+
+// describeBatch is how many directories one request describes.
+const describeBatch = 200
+
+// listStore asks the mount for all directories and their attributes.
+func (t Target) listStore(ctx context.Context) (adminapi.Directories, error) {
+	const activity = "listing the accounts"
+	t.Progress(activity, 0, 0)
+	all, err := adminapi.Unpack(adminapi.ListDirectories.Call(ctx, t.process(), adminapi.None{}))
+	if err != nil {
+		return all, err
+	}
+	var list []adminapi.Directory
+	for batch := range slices.Chunk(all.List, describeBatch) {
+		t.Progress(activity, int64(len(list)), int64(len(all.List)))
+		described, err := adminapi.Unpack(adminapi.DescribeDirectories.Call(ctx, t.process(), batch))
+		if err != nil {
+			return all, err
+		}
+		list = append(list, described...)
+	}
+	all.List = list
+	return all, nil
+}
+
+// DescribeDirectories runs in the process of a mount.
+func DescribeDirectories(ctx context.Context, c *client.Client, list []adminapi.Directory) ([]adminapi.Directory, error) {
+	return describe(ctx, live{c}, list)
+}
+
 // ListDirectories runs in the process of a mount.
 func ListDirectories(ctx context.Context, c *client.Client) (adminapi.Directories, error) {
 	all := adminapi.Directories{FSID: c.Map().FSID, HasStandby: c.Map().Site.Peer != ""}
@@ -47,15 +83,17 @@ func ListDirectories(ctx context.Context, c *client.Client) (adminapi.Directorie
 		return all, err
 	}
 	names, err := ship.ListNames(ctx, c, trashed)
-	if err == nil {
-		all.List, err = describe(ctx, live{c}, names, func(ship.Name) bool { return true })
+	if err != nil {
+		return all, err
 	}
+	root := adminapi.Directory{ID: objstore.Identity{Ino: objstore.VolumeRoot(objstore.RootVolume)}}
+	err = readAttributes(ctx, live{c}, &root)
+	all.List, all.Copies = directoriesIn(names, func(ship.Name) bool { return true }), root.Copies
 	return all, err
 }
 
-// describe returns the selected directories among the names of a root volume.
-func describe(ctx context.Context, from state, names []ship.Name, selects func(ship.Name) bool) ([]adminapi.Directory, error) {
-	var list []adminapi.Directory
+// directoriesIn returns the selected directories among the names of a root volume.
+func directoriesIn(names []ship.Name, selects func(ship.Name) bool) (list []adminapi.Directory) {
 	positions, removed := map[objstore.Ino]int{}, map[objstore.Ino]bool{}
 	for _, n := range names {
 		parent, isListed := positions[n.Parent]
@@ -70,6 +108,11 @@ func describe(ctx context.Context, from state, names []ship.Name, selects func(s
 			list[parent].Mail.Add(countFile(path.Base(path.Dir(n.Path)), path.Base(n.Path)))
 		}
 	}
+	return list
+}
+
+// describe adds the attributes, and omits the directories that are gone.
+func describe(ctx context.Context, from state, list []adminapi.Directory) ([]adminapi.Directory, error) {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(from.readers())
 	for i := range list {
@@ -91,12 +134,23 @@ func readAttributes(ctx context.Context, from state, d *adminapi.Directory) erro
 	if d.ID.Created = a.Atime; err != nil || !a.HasXattr {
 		return err
 	}
-	for name, value := range map[string]*[]byte{
-		mailmerge.FormerAttr: &d.Former, objstore.EarlierPathsAttr: &d.Earlier, objstore.CopiesAttr: &d.Copies, migration.OriginAttr: &d.Origin,
-	} {
-		if *value, err = from.GetXattr(ctx, d.ID.Ino, name); err != nil && !errors.Is(err, objstore.NoAttr) {
+	names, err := from.ListXattr(ctx, d.ID.Ino)
+	if err != nil {
+		return err
+	}
+	fields := map[string]*[]byte{mailmerge.FormerAttr: &d.Former, objstore.EarlierPathsAttr: &d.Earlier, migration.OriginAttr: &d.Origin}
+	for _, name := range names {
+		field := fields[name]
+		if strings.HasPrefix(name, copynote.AttrPrefix) {
+			field = &d.Copies
+		} else if field == nil {
+			continue
+		}
+		value, err := from.GetXattr(ctx, d.ID.Ino, name)
+		if err != nil && !errors.Is(err, objstore.NoAttr) {
 			return err
 		}
+		*field = append(*field, value...)
 	}
 	return nil
 }

@@ -29,6 +29,8 @@ type Target struct {
 	Dovecot  *doveadm.Server
 	Progress func(activity string, done, total int64)
 	Waiting  func(account string) // a restore has the account's lock
+	// IsOriginal returns the admin's answer to the doubt that the cluster is a clone.
+	IsOriginal func(doubt string) (bool, error)
 }
 
 func (t Target) process() adminapi.Target { return adminapi.Mount(t.Root()) }
@@ -63,27 +65,28 @@ func (t Target) record(ctx context.Context, locations []*location, records ship.
 }
 
 // NoteDestroyedKey calls destroy, and then makes restores leave the account out unless they name it.
+// A location about which the store is in doubt gets the record with the next backup.
 func (t Target) NoteDestroyedKey(ctx context.Context, destroy func() error) error {
 	s := newSurvey(t, nil)
-	unknown := s.run(ctx) // afterwards, a removed account is gone
+	err := s.run(ctx) // afterwards, a removed account is gone
+	var locations []*location
+	if err == nil {
+		locations, err = t.openLocations(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("no key was destroyed, because the command cannot record the account for later restores: %w", err)
+	}
 	if err := destroy(); err != nil {
 		return err
 	}
-	var locations []*location
-	if unknown == nil {
-		locations, unknown = t.openLocations(ctx)
-	}
-	if unknown == nil {
-		var lives []*life
-		for _, o := range s.owners() {
-			if o.root.inside {
-				lives = append(lives, o.lives...)
-			}
+	var lives []*life
+	for _, o := range s.owners() {
+		if o.root.inside {
+			lives = append(lives, o.lives...)
 		}
-		unknown = t.record(ctx, locations, ship.NewErasures(t.storePath(), s.identitiesOf(lives), true))
 	}
-	if unknown != nil {
-		return fmt.Errorf("the key is destroyed, but a restore may bring the account back: %w", unknown)
+	if err := t.record(ctx, locations, ship.NewErasures(t.storePath(), s.identitiesOf(lives), true)); err != nil {
+		return fmt.Errorf("the key is destroyed, but a restore may bring the account back; repeat the command: %w", err)
 	}
 	return nil
 }
@@ -103,6 +106,9 @@ func (t Target) Cancel(ctx context.Context, id string) (c Cancellation, err erro
 	}
 	locations, err := t.openLocations(ctx)
 	if err := errors.Join(err, requireLatest(locations)); err != nil {
+		return c, err
+	}
+	if err := t.settleDoubts(locations); err != nil {
 		return c, err
 	}
 	selected := func(e ship.Erasure) bool { return e.InForce() && (e.ID == id || id == "" && e.IsOf(t.storePath())) }

@@ -23,7 +23,9 @@ type location struct {
 	err     error // why this host cannot open or search it
 }
 
-func (l *location) isWritable() bool { return l.backups != nil && l.backups.Refusal == nil }
+func (l *location) isWritable() bool {
+	return l.backups != nil && l.backups.Refusal == nil && l.backups.Doubt == ""
+}
 
 // isForeign reports whether the store is a copy of the one that writes to the location.
 func (l *location) isForeign() bool { return l.backups != nil && l.backups.Refusal != nil }
@@ -72,6 +74,21 @@ func requireLatest(locations []*location) error {
 		if l.latest && l.err != nil {
 			return fmt.Errorf("nothing has changed, because the backups in %s cannot be opened: %w; run the command on the server that writes them, or give --key-file", l.Path, l.err)
 		}
+	}
+	return nil
+}
+
+// settleDoubts asks the admin about each location of which the store cannot know whether it is the writer.
+func (t Target) settleDoubts(locations []*location) error {
+	for _, l := range locations {
+		if l.backups == nil || l.backups.Doubt == "" {
+			continue
+		}
+		isOriginal, err := t.IsOriginal(fmt.Sprintf("this cluster may be a clone of the one that writes the backups in %q, because %s", l.Path, l.backups.Doubt))
+		if err != nil {
+			return err
+		}
+		l.backups.Settle(isOriginal)
 	}
 	return nil
 }

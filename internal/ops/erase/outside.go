@@ -11,18 +11,16 @@ import (
 	"strings"
 	"syscall"
 
-	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/host/mountpoint"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/internal/mailserver/doveadm"
+	"pillarbox/internal/mailserver/dovecot"
 	"pillarbox/internal/migrate/migration"
 	"pillarbox/objstore"
 )
 
 const (
 	oldCopy     = "the old copy from the migration"
-	movedCopy   = "the copy that a move has made"
 	mayBeShared = "it may not be this account's alone; check that, and delete it yourself"
 )
 
@@ -53,17 +51,25 @@ func (o *Outside) Title() string {
 // finder collects the places outside some accounts.
 type finder struct {
 	*survey
-	isCopy bool
+	isCopy               bool
+	isErased             map[*life]bool
+	allNotes, keptCopies []*copied
+	staying              map[string][]*life // the accounts that are not erased, by the login names that their paths suggest
+
 	places []*Outside
-	stored []*life // the accounts that Dovecot fills for the erased ones, as with their indexes
+	inner  map[*copied]*Outside // some of the places
+	stored []*life              // the accounts that Dovecot fills for the erased ones, as with their indexes
 }
 
 // findOutside leaves out the data of each address that an account which stays has, or has had.
-func (s *survey) findOutside(ctx context.Context, erased []*life, addresses ...string) *finder {
-	f := &finder{survey: s, isCopy: slices.ContainsFunc(s.locations, (*location).isForeign)}
-	taken, isErased, users := map[string]bool{}, map[*life]bool{}, map[string][]*life{}
+func (s *survey) findOutside(ctx context.Context, erased []*life, inner []*copied, addresses ...string) *finder {
+	f := &finder{
+		survey: s, isCopy: slices.ContainsFunc(s.locations, (*location).isForeign), isErased: map[*life]bool{},
+		allNotes: s.notes(), keptCopies: s.keptCopies(erased, inner), staying: map[string][]*life{}, inner: map[*copied]*Outside{},
+	}
+	taken, users := map[string]bool{}, map[string][]*life{}
 	for _, l := range erased {
-		isErased[l] = true
+		f.isErased[l] = true
 		f.addOldCopies(l)
 		if !l.isAccount() && (l.newest.Files == 0 || l.parent != nil && l.parent.wanted) { // a home can lie above the accounts
 			continue
@@ -76,11 +82,15 @@ func (s *survey) findOutside(ctx context.Context, erased []*life, addresses ...s
 			addresses, users[p] = append(addresses, p), append(users[p], l)
 		}
 	}
-	for _, l := range erased {
-		f.addMovedCopies(l, isErased)
+	for _, c := range inner {
+		f.inner[c] = f.add(s.copyPlace(c))
 	}
 	for _, l := range s.lives {
-		if !isErased[l] && l.hasMail() {
+		if !f.isErased[l] && l.hasMail() {
+			if l.isAccount() && l.where != inBackups {
+				name := dovecot.UserNames(s.Root() + l.path)[0]
+				f.staying[name] = append(f.staying[name], l)
+			}
 			taken[l.path] = taken[l.path] || l.wanted || l.where == inStore
 			for _, p := range s.addresses(l) {
 				taken[p] = true
@@ -109,23 +119,6 @@ func (f *finder) add(o *Outside) *Outside {
 	return o
 }
 
-// addMovedCopies adds the directories that mv has copied into another account, whose backups cannot lose a part of it.
-func (f *finder) addMovedCopies(l *life, isErased map[*life]bool) {
-	for _, p := range objstore.EarlierPaths(l.newest.Copies) {
-		var holder *life
-		for _, other := range f.lives {
-			if other.where == inStore && within(p, other.path) { // the last one is the nearest
-				holder = other
-			}
-		}
-		if holder == nil || isErased[holder] || !exists(f.Root()+p) {
-			continue
-		}
-		advice := fmt.Sprintf("if %s has no other mail, erase that too; otherwise delete the copy, which then stays in that account's trash and backups until they expire", f.Root()+holder.path)
-		f.add(&Outside{Name: movedCopy, Path: f.Root() + p, Stays: advice, isMail: true, nameless: true})
-	}
-}
-
 func (f *finder) addOldCopies(l *life) {
 	if len(l.newest.Origin) == 0 {
 		return
@@ -138,9 +131,19 @@ func (f *finder) addOldCopies(l *life) {
 	if err != nil {
 		f.add(&Outside{Name: oldCopy, Stays: terminal.OneLine(err) + "; if that storage still exists, delete the account's .pillarbox-old directory there", nameless: true})
 	}
-	for _, dir := range copies {
-		f.add(&Outside{Name: oldCopy, Path: dir, isMail: true, nameless: true})
+	stays := ""
+	if target, err := os.Readlink(string(l.newest.Origin)); err == nil && f.isOtherStore(target) {
+		stays = fmt.Sprintf("the old storage links to %s, so this store may be a copy; if it is not, delete the directory yourself", target)
 	}
+	for _, dir := range copies {
+		f.add(&Outside{Name: oldCopy, Path: dir, Stays: stays, isMail: true, nameless: true})
+	}
+}
+
+// isOtherStore reports whether a path exists, and is not on this mount.
+func (f *finder) isOtherStore(path string) bool {
+	real, err := filepath.EvalSymlinks(path)
+	return err == nil && filepath.IsAbs(path) && !mountpoint.Within(real, f.Root())
 }
 
 func (f *finder) addDovecot(ctx context.Context, address string, lives []*life) {
@@ -163,13 +166,16 @@ func (f *finder) addDovecot(ctx context.Context, address string, lives []*life) 
 func (f *finder) addParts(ctx context.Context, account string, parts []doveadm.Leftover, lives []*life) {
 	for _, part := range parts {
 		o := &Outside{Name: "Dovecot's " + part.Name, Path: part.Path, nameless: account != f.Path}
-		isPattern := strings.Contains(part.Path, "%")
+		isPattern, rival := strings.Contains(part.Path, "%"), f.otherUserOf(part, account, lives)
+		part.Own = part.Own && rival == ""
 		if _, err := os.Lstat(part.Path); errors.Is(err, fs.ErrNotExist) && !isPattern || part.Own && f.addStored(part.Path) {
 			continue
 		}
 		switch {
 		case isPattern:
 			o.Stays = "Dovecot cannot tell the path for a user that it no longer has; look for it yourself"
+		case rival != "":
+			o.Stays = rival + " stays, and may be using it"
 		case part.Own:
 			o.isMail = part.IsMail
 		case part.IsAttachments && part.Certain:
@@ -188,6 +194,20 @@ func (f *finder) addParts(ctx context.Context, account string, parts []doveadm.L
 	}
 }
 
+// otherUserOf names something that is not erased, and may depend on a part of an account's user. It returns "" if there is none.
+func (f *finder) otherUserOf(part doveadm.Leftover, account string, lives []*life) string {
+	namesakes := f.staying[part.GuessedUser]
+	switch {
+	case len(namesakes) > 0:
+		return "the account " + f.Root() + namesakes[0].path
+	case f.hasKeptCopy(strings.TrimPrefix(account, f.Root())):
+		return "a copy of the account"
+	case part.IsAttachments && slices.ContainsFunc(lives, f.isSharedWithOther):
+		return "another account with the same messages"
+	}
+	return ""
+}
+
 // addStored takes a path of one user. It reports whether that is an account, or a directory above accounts.
 func (f *finder) addStored(path string) bool {
 	dir, isInStore := strings.CutPrefix(path, f.Root()+"/")
@@ -201,85 +221,6 @@ func (f *finder) addStored(path string) bool {
 		}
 	}
 	return true
-}
-
-// addAttachments takes the files to which the accounts' messages refer, also those in alternative storage.
-func (f *finder) addAttachments(ctx context.Context, o *Outside, lives []*life, parts []doveadm.Leftover) {
-	complete := len(lives) > 0
-	var live, removed []mailFile
-	for _, l := range lives {
-		if l.where == inBackups {
-			complete = false
-			continue
-		}
-		files, err := f.mailFiles(ctx, l)
-		if complete = complete && err == nil; l.where == inStore {
-			live = append(live, files...)
-		} else {
-			removed = append(removed, files...)
-		}
-	}
-	for _, part := range parts {
-		if hasMessages(part) {
-			files, err := mailFilesIn(ctx, part.Path)
-			if complete = complete && err == nil && part.Own; part.Own {
-				live = append(live, files...)
-			}
-		}
-	}
-	complete = f.addAttachmentsOf(ctx, o, live, true) && complete
-	complete = f.addAttachmentsOf(ctx, o, removed, false) && complete
-	if o.isMail = len(o.files) > 0; !complete && o.Doubt == "" {
-		o.Doubt = "all users share it, and only a readable message tells which files are its own"
-	}
-}
-
-func hasMessages(p doveadm.Leftover) bool { return p.IsMail && !p.IsAttachments && exists(p.Path) }
-
-func (f *finder) addAttachmentsOf(ctx context.Context, o *Outside, files []mailFile, areLive bool) bool {
-	complete := true
-	ofSdbox := map[[2]string]int{} // how many messages have an attachment and a UID
-	for _, file := range files {
-		uid, isSdbox := strings.CutPrefix(file.name, maildir.SdboxPrefix)
-		if !isSdbox && !maildir.IsMdboxFile(file.dir, file.name) {
-			continue
-		}
-		err := f.eachRecord(ctx, file, func(r dboxfile.Record) {
-			for _, path := range r.Attachments() {
-				if path = filepath.Join(o.Path, path); isSdbox {
-					ofSdbox[[2]string{path, uid}]++
-				} else if isAttachment(path) && exists(path) {
-					o.files = append(o.files, path)
-				}
-			}
-		})
-		complete = complete && err == nil
-	}
-	for key, messages := range ofSdbox {
-		// A copy of the message in another account differs only in the GUID of its folder, and perhaps in its UID.
-		found := sdboxAttachments(key[0], key[1])
-		if areLive && len(found) <= messages {
-			o.files = append(o.files, found...)
-		} else if len(found) > 0 {
-			complete = false
-		}
-	}
-	return complete
-}
-
-func isAttachment(path string) bool { return maildir.HasRole(filepath.Base(path), maildir.Attachment) }
-
-// sdboxAttachments returns the files that are named HASH-GUID-FOLDER-UID.
-func sdboxAttachments(path, uid string) (found []string) {
-	dir, name := filepath.Split(path)
-	words := strings.SplitN(name, "-", 3)
-	entries, _ := os.ReadDir(dir) // it may be gone
-	for _, e := range entries {
-		if isAttachment(path) && strings.HasPrefix(e.Name(), words[0]+"-"+words[1]+"-") && strings.HasSuffix(e.Name(), "-"+uid) {
-			found = append(found, dir+e.Name())
-		}
-	}
-	return found
 }
 
 // exists is true after an error too.

@@ -89,6 +89,8 @@ func (s *survey) relation(o *owner) string {
 		return "it had the path when it was removed"
 	case len(addresses) > 0:
 		return "it was moved from " + s.Root() + addresses[0]
+	case o.root.copyOf != nil:
+		return s.copyRelation(o.root.copyOf)
 	case s.isRestored(o):
 		return "a restore has copied the same mail between the two accounts"
 	}

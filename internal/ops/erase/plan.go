@@ -31,12 +31,22 @@ type Doubt struct {
 	ID       string    `json:"id"`
 	Path     string    `json:"path"`
 	Where    string    `json:"where"`
-	Created  time.Time `json:"created"`
+	Created  time.Time `json:"created,omitzero"`
 	Relation string    `json:"relation"`
 	ship.MailCount
 	Erase bool `json:"erase"`
 
+	// One of these is set.
 	owner *owner
+	inner *copied
+}
+
+// identities returns what Erasure.Kept lists for it.
+func (d *Doubt) identities() []objstore.Identity {
+	if d.inner != nil {
+		return []objstore.Identity{d.inner.id()}
+	}
+	return d.owner.root.ids
 }
 
 // Plan lists what an erasure removes. Making it changes nothing.
@@ -51,6 +61,7 @@ type Plan struct {
 	recorded ship.Erasures // in force, by earlier runs
 	certain  []*owner
 	erased   []*life
+	inner    map[*copied]*Outside // the chosen copies inside other accounts
 	counts   map[*life]ship.MailCount
 }
 
@@ -70,6 +81,9 @@ func (t Target) Plan(ctx context.Context) (*Plan, error) {
 	if err := errors.Join(err, requireLatest(locations)); err != nil {
 		return nil, err
 	}
+	if err := t.settleDoubts(locations); err != nil {
+		return nil, err
+	}
 	p := &Plan{counts: map[*life]ship.MailCount{}}
 	p.recorded = records.Where(func(e ship.Erasure) bool { return e.InForce() && !e.KeyOnly && e.IsOf(t.storePath()) })
 	p.survey = newSurvey(t, locations, p.recorded...)
@@ -80,6 +94,7 @@ func (t Target) Plan(ctx context.Context) (*Plan, error) {
 		return nil, err
 	}
 	p.sortOwners(ctx)
+	p.doubtInnerCopies(ctx)
 	if len(p.certain)+len(p.Doubts)+len(p.recorded) == 0 {
 		return nil, fmt.Errorf("%q is not in the store, its trash or its backups; check the name: %w", t.Path, objstore.NotFound)
 	}
@@ -124,6 +139,27 @@ func (p *Plan) sortOwners(ctx context.Context) {
 	}
 }
 
+func (p *Plan) doubtInnerCopies(ctx context.Context) {
+	var erased []*life
+	for _, o := range p.certain {
+		erased = append(erased, o.lives...)
+	}
+	for _, c := range p.innerCopies(erased) {
+		d := &Doubt{
+			ID: ownerID(c.id().Ino, c.id().Created), Path: p.Root() + c.to, Where: c.inside.where, inner: c,
+			Relation: fmt.Sprintf("%s, inside the account %s", p.copyRelation(c), p.Root()+c.inside.path),
+		}
+		if c.inside.where == inStore && exists(d.Path) {
+			count, err := p.countStored(ctx, &life{where: inStore, path: c.to})
+			d.MailCount = count
+			if err != nil {
+				d.Uncounted = 1
+			}
+		}
+		p.Doubts = append(p.Doubts, d)
+	}
+}
+
 // These stand for lists of IDs.
 const (
 	AllOwners = "all"
@@ -159,7 +195,9 @@ func (p *Plan) list(ctx context.Context) error {
 	owners := slices.Clone(p.certain)
 	p.Accounts, p.erased, p.Spared = []Account{}, nil, nil
 	for _, d := range p.Doubts {
-		if d.Erase {
+		if d.inner != nil {
+			continue
+		} else if d.Erase {
 			owners = append(owners, d.owner)
 		} else if addresses := p.addresses(d.owner.root); !d.owner.root.inside && len(addresses) > 0 {
 			p.Spared = append(p.Spared, p.Root()+addresses[0])
@@ -172,8 +210,14 @@ func (p *Plan) list(ctx context.Context) error {
 	if len(p.recorded) > 0 { // another host may still have the user's files
 		addresses = append(addresses, p.storePath())
 	}
-	found := p.findOutside(ctx, p.erased, addresses...)
-	p.Outside = found.places
+	var chosen []*copied
+	for _, d := range p.Doubts {
+		if d.inner != nil && d.Erase && !slices.Contains(p.erased, d.inner.inside) {
+			chosen = append(chosen, d.inner)
+		}
+	}
+	found := p.findOutside(ctx, p.erased, chosen, addresses...)
+	p.Outside, p.inner = found.places, found.inner
 	for _, l := range found.stored {
 		if !slices.Contains(p.erased, l) {
 			p.Accounts, p.erased = append(p.Accounts, p.accountsOf(ctx, &owner{root: l, lives: []*life{l}})...), append(p.erased, l)
@@ -219,8 +263,11 @@ func total(accounts []Account) (sum ship.MailCount) {
 
 // checkHolds includes the directories above, whose holds cover an account that only backups have.
 func (p *Plan) checkHolds(ctx context.Context) error {
-	paths := []string{p.Path}
-	for _, l := range p.erased {
+	paths, lives := []string{p.Path}, slices.Clone(p.erased)
+	for c := range p.inner {
+		lives = append(lives, c.inside)
+	}
+	for _, l := range lives {
 		if l.where == inBackups {
 			paths = append(paths, p.Root()+l.path)
 		} else if inode, err := p.Source.Stat(ctx, l.id().Ino); err != nil && !objstore.Gone(err) {
@@ -253,7 +300,8 @@ func errHeld(path string) error {
 // IsDone reports whether earlier runs have left nothing to record or to delete.
 func (p *Plan) IsDone() bool {
 	isStored := func(l *life) bool { return l.where != inBackups }
-	return len(p.unrecorded(p.erased)) == 0 && !slices.ContainsFunc(p.erased, isStored) && !slices.ContainsFunc(p.Outside, (*Outside).needsDeletion)
+	isRecorded := len(p.recorded) > 0 && len(p.unrecorded(p.erased)) == 0
+	return isRecorded && !slices.ContainsFunc(p.erased, isStored) && !slices.ContainsFunc(p.Outside, (*Outside).needsDeletion)
 }
 
 func (p *Plan) unrecorded(lives []*life) []objstore.Identity {

@@ -67,11 +67,12 @@ func (t Target) Report(ctx context.Context) (*Report, error) { return t.report(c
 // reporter compares a new survey with the records.
 type reporter struct {
 	*survey
-	records ship.Erasures
-	last    ship.Erasure
-	erased  []*life // those of the records that some place still has
-	missed  []*life // they may be the customer's, and no record erases or keeps them
-	newer   []*life // they were created at the path since
+	records      ship.Erasures
+	last         ship.Erasure
+	erased       []*life   // those of the records that some place still has
+	missed       []*life   // they may be the customer's, and no record erases or keeps them
+	missedCopies []*copied // inside other accounts
+	newer        []*life   // they were created at the path since
 }
 
 // report takes the plan that has just run, or nil.
@@ -127,11 +128,18 @@ func (r *reporter) sortLives() (keptOwners int) {
 			case erased.hasAny(l.ids):
 				r.erased = append(r.erased, l)
 			case isKept:
-			case isNewer && !erased.hasAny(l.former):
+			case isNewer && !erased.hasAny(l.former) && l.copyOf == nil:
 				r.newer = append(r.newer, l)
 			default:
 				r.missed = append(r.missed, l)
 			}
+		}
+	}
+	for _, c := range r.innerCopies(r.erased) {
+		if kept[c.id()] {
+			keptOwners++
+		} else {
+			r.missedCopies = append(r.missedCopies, c)
 		}
 	}
 	return keptOwners
@@ -147,18 +155,41 @@ func (r *reporter) places(ctx context.Context, plan *Plan) ([]Place, error) {
 		places = append(places, Place{Name: fmt.Sprintf("the account %s in the %s", r.Root()+l.path, l.where), State: Present, Detail: detail})
 	}
 	outside := r.outsidePlaces(ctx, plan)
-	if i := slices.IndexFunc(outside, func(p Place) bool { return strings.HasPrefix(p.Name, movedCopy) }); i >= 0 && places[0].State == Erased {
-		places[0] = Place{Name: places[0].Name, State: outside[i].State, Detail: "the account is erased, but a move has copied its mail into another account; see below"}
+	for _, c := range r.missedCopies {
+		p := r.copyPlace(c).place()
+		if c.inside.where == inStore {
+			p.State, p.Detail = Present, "it or its trash may have the same customer's mail; repeat 'pillarbox erase'"
+		}
+		if !slices.ContainsFunc(outside, func(other Place) bool { return other.Name == p.Name }) {
+			outside = append(outside, p)
+		}
+	}
+	for _, p := range outside {
+		if strings.HasPrefix(p.Name, innerCopy) && p.State != Erased && places[0].State != Present {
+			places[0] = Place{Name: places[0].Name, State: p.State, Detail: "the account is erased, but another account may have a copy of its mail; see below"}
+		}
 	}
 	places = append(places, outside...)
 	for _, l := range r.locations {
-		places = append(places, r.locationPlace(ctx, l))
+		p := r.locationPlace(ctx, l)
+		if r.backupsMayHaveCopy() && (p.State == Erased || p.State == Due) {
+			ours := "the account itself is erased there"
+			if p.State == Due {
+				ours = "the account itself leaves them by " + p.Time.Format(time.DateOnly)
+			}
+			p = Place{Name: p.Name, State: Unknown, Detail: "another account has had a copy of the mail, which its backups keep until they expire; " + ours}
+		}
+		places = append(places, p)
 	}
 	if r.store.HasStandby {
 		places = append(places, Place{Name: "standby site", State: Unknown, Detail: "it repeats the deletion when it catches up, and this command cannot look there"})
 	}
 	others := "the mail system cannot see exports, restored copies, snapshots of disks, logs, or the copies that other people have"
 	return append(places, Place{Name: "other copies", State: Unknown, Detail: others}), context.Cause(ctx)
+}
+
+func (r *reporter) backupsMayHaveCopy() bool {
+	return len(r.missedCopies) > 0 || slices.ContainsFunc(r.records, func(e ship.Erasure) bool { return slices.Contains(e.Left, innerCopyBackup) })
 }
 
 // storePlaces takes a new account right after the deletion for a sign that the customer still receives mail.
@@ -197,7 +228,7 @@ func (r *reporter) outsidePlaces(ctx context.Context, plan *Plan) (places []Plac
 	if plan != nil {
 		found = plan.Outside
 	} else {
-		found = r.findOutside(ctx, r.erased, r.storePath()).places
+		found = r.findOutside(ctx, r.erased, nil, r.storePath()).places
 	}
 	for _, o := range found {
 		p := o.place()
@@ -211,7 +242,7 @@ func (r *reporter) outsidePlaces(ctx context.Context, plan *Plan) (places []Plac
 		left = append(left, e.Left...)
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(left))) {
-		if !slices.ContainsFunc(found, func(o *Outside) bool { return o.Name == name }) {
+		if name != innerCopyBackup && !slices.ContainsFunc(found, func(o *Outside) bool { return o.Name == name }) {
 			places = append(places, Place{Name: name, State: Unknown, Detail: "the erasure could not clear it; its first report has the path, which the record lacks"})
 		}
 	}

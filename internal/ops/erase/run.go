@@ -33,7 +33,7 @@ const adviceInUse = "remove the user from the mail server's database, end the se
 func (p *Plan) Run(ctx context.Context, confirmed bool) (*Report, error) {
 	if p.Undecided {
 		return nil, p.errUndecided()
-	} else if len(p.erased)+len(p.recorded) == 0 {
+	} else if len(p.erased)+len(p.inner)+len(p.recorded) == 0 {
 		return nil, fault.Usage.Errorf("nothing was erased, because no owner of %q was chosen", p.Path)
 	}
 	loss := fmt.Errorf("this deletes %s at once, and from the backups after three days", plural.Count(len(p.Accounts), "account", "accounts"))
@@ -52,12 +52,18 @@ func (p *Plan) Run(ctx context.Context, confirmed bool) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := p.awaitCopying(ctx); err != nil {
+		return nil, err
+	}
 	for _, o := range p.Outside { // first, because only the accounts lead to them
 		if o.needsDeletion() {
 			o.remove()
 		}
 	}
 	if err := p.removeWithSuccessors(ctx); err != nil {
+		return nil, err
+	}
+	if err := p.finishCopies(ctx); err != nil {
 		return nil, err
 	}
 	if err := p.awaitClosed(ctx); err != nil {
@@ -70,13 +76,18 @@ func (p *Plan) newRecords() ship.Erasures {
 	_, wasKept := decisions(p.recorded)
 	var kept []objstore.Identity
 	for _, d := range p.Doubts {
-		if !d.Erase && !wasKept.hasAny(d.owner.root.ids) {
-			kept = append(kept, d.owner.root.ids...)
+		if !d.Erase && !wasKept.hasAny(d.identities()) {
+			kept = append(kept, d.identities()...)
 		}
 	}
 	records := ship.NewErasures(p.storePath(), p.unrecorded(p.erased), false, kept...)
-	if len(records) == 0 {
+	if len(records) == 0 && len(p.inner) == 0 {
 		return nil
+	} else if len(records) == 0 {
+		records = ship.Erasures{ship.NewErasure(p.storePath())}
+	}
+	if len(p.inner) > 0 && len(p.locations) > 0 {
+		records[0].Left = append(records[0].Left, innerCopyBackup)
 	}
 	for _, l := range p.erased {
 		if c := p.counts[l]; !p.survey.recorded.hasAny(l.ids) {

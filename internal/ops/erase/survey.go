@@ -28,7 +28,8 @@ type life struct {
 	former []objstore.Identity // the accounts that a restore has continued in it
 	paths  []string            // all that it is known to have had
 	seenIn map[*location]bool
-	wanted bool // it may concern the target
+	copyOf *copied // set if it may be a copy of the target
+	wanted bool    // it may concern the target
 
 	// These describe the newest state that has it.
 	newest adminapi.Directory
@@ -62,6 +63,7 @@ type survey struct {
 	lives  []*life // the newest first
 	byID   map[objstore.Identity]*life
 	byIno  map[numbered]*life
+	copies []*copied             // of the target
 	wanted map[objstore.Ino]bool // the numbers of the wanted lives, in any store
 	again  bool                  // a pass has learned something about a life that it had already passed
 }
@@ -83,10 +85,7 @@ func within(p, dir string) bool {
 
 // run leaves the failure to search a location in its err.
 func (s *survey) run(ctx context.Context) (err error) {
-	if s.Progress != nil {
-		s.Progress("listing the accounts", 0, 0)
-	}
-	if s.store, err = adminapi.Unpack(adminapi.ListDirectories.Call(ctx, s.process(), adminapi.None{})); err != nil {
+	if s.store, err = s.listStore(ctx); err != nil {
 		return fmt.Errorf("list the accounts: %w", err)
 	}
 	for s.again = true; s.again; {
@@ -99,6 +98,7 @@ func (s *survey) run(ctx context.Context) (err error) {
 			}
 		}
 		s.link()
+		s.findCopies()
 	}
 	return context.Cause(ctx)
 }
@@ -130,7 +130,7 @@ func (s *survey) visit(ctx context.Context, l *location, outliner *ship.Outliner
 	if err != nil {
 		return err
 	}
-	dirs, err := describe(ctx, backedUp{volume.Tree{View: outline}}, names, func(n ship.Name) bool { return !n.Ino.IsVolumeRoot() })
+	dirs, err := describe(ctx, backedUp{volume.Tree{View: outline}}, directoriesIn(names, func(n ship.Name) bool { return !n.Ino.IsVolumeRoot() }))
 	if err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (s *survey) visit(ctx context.Context, l *location, outliner *ship.Outliner
 	if outline, err = outliner.Read(ctx, b, accounts...); err != nil {
 		return err
 	}
-	dirs, err = describe(ctx, backedUp{volume.Tree{View: outline}}, names, func(n ship.Name) bool { return chosen[n.Ino] })
+	dirs, err = describe(ctx, backedUp{volume.Tree{View: outline}}, directoriesIn(names, func(n ship.Name) bool { return chosen[n.Ino] }))
 	if err == nil {
 		s.add(about.FSID, dirs, l, b)
 	}

@@ -133,7 +133,7 @@ func (m *Service) NoteBackups(ctx context.Context, st *monapi.Status) {
 	if refused != nil {
 		failures.CheckFork(st, refused.Began, m.Now())
 	}
-	if err = cmp.Or(err, unreadable, failuresErr, m.notePending(ctx, st)); err != nil {
+	if err = cmp.Or(err, unreadable, failuresErr, m.notePending(ctx, st), m.noteErasures(ctx, st)); err != nil {
 		b.Unknown = "cannot read the record of backups: " + err.Error()
 	} else if st.Site != nil && (objstore.Site{Role: st.Site.Role}).Receives() {
 		return
