@@ -214,6 +214,22 @@ func (fs *FS) hasDboxSignature(ctx context.Context, ino objstore.Ino) (has, cert
 	return string(start) == maildir.DboxSignature, err == nil
 }
 
+// beforeRename sets objstore.FirstNameAttr, so that a rollback notices a message under the UID of another.
+func (fs *FS) beforeRename(ctx context.Context, c objstore.Rename) error {
+	if !maildir.IsMessage(maildir.DboxMails, c.OldName) || c.OldParent.Volume() == objstore.RootVolume {
+		return nil
+	}
+	a, err := fs.Lookup(ctx, c.OldParent, c.OldName)
+	if err != nil || !a.IsRegular() {
+		return err
+	}
+	mark := objstore.SetXattr{Ino: a.Ino, Name: objstore.FirstNameAttr, Value: []byte(objstore.FirstName(c.OldParent, c.OldName)), CreateOnly: true}
+	if err := fs.SetXattr(ctx, mark); !errors.Is(err, objstore.Exist) {
+		return err
+	}
+	return nil
+}
+
 // noteDir records a directory whose files are messages.
 func (fs *FS) noteDir(name string, ino objstore.Ino) {
 	if name == maildir.DboxMails {

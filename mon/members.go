@@ -116,6 +116,7 @@ func (m *Monitor) Serve(ctx context.Context, info objstore.MonInfo) error {
 	defer cancel()
 	tasks.Go(func() { m.runBalancer(ctx) })
 	tasks.Go(func() { keepMigrated(ctx, m) })
+	tasks.Go(func() { keepPreservedRecorded(ctx, m) })
 	done := make(chan error, 1)
 	go func() { done <- m.Judge(ctx) }()
 	var p presence

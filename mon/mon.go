@@ -107,6 +107,11 @@ func Open(ctx context.Context, opt Options) (*Monitor, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the monitor in %s: %w", opt.Dir, err), m.Close())
 	}
+	if opt.Peer == nil { // otherwise Serve does it
+		if err := recordPreserved(ctx, m); err != nil {
+			log.Warn("cannot record the upgrade; until the next start, rollbacks cannot verify newer mail", "err", err)
+		}
+	}
 	m.beats = expiring.New(m.db.Client, failure.BeatTTL*time.Second)
 	m.watches.Go(func() { m.beats.Run(m.run) })
 	m.watches.Go(m.runEdits)

@@ -73,7 +73,7 @@ func applySite(cm *objstore.Map, req monapi.SiteChange, now time.Time) error {
 		return fmt.Errorf("only a standby or a cluster that is being restored takes another's settings: %w", objstore.NotPermitted)
 	}
 	cm.Ratios = cmp.Or(cm.Ratios, req.Ratios)
-	cm.Holds, cm.HashedHomes = s.Holds, s.HashedHomes
+	cm.Holds, cm.HashedHomes, cm.TrashHistory = s.Holds, s.HashedHomes, s.TrashHistory
 	cm.Pools, cm.Rules, cm.Trash, cm.Tier, cm.Compression = s.Pools, s.Rules, s.Trash, append(objstore.TierRules{}, s.Tier...), s.Compression
 	if err := cm.Validate(); err != nil {
 		return err

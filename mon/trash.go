@@ -10,6 +10,7 @@ import (
 
 // startTrash gives a new store's map its trash rule.
 func startTrash(cm *objstore.Map, retention time.Duration) {
+	cm.TrashHistory.PreservedSince = objstore.AlwaysPreserved
 	if retention > 0 {
 		cm.Trash.Set(objstore.TrashRule{Dir: objstore.VolumeRoot(objstore.RootVolume), Path: "/", Seconds: int64(retention / time.Second)})
 	}
@@ -22,6 +23,9 @@ func setTrashRule(cm *objstore.Map, req monapi.TrashRule) error {
 		// A new rule starts with the inherited value, so later changes above it do not affect it.
 		from := cm.Trash.Nearest(req.Dir, req.Parent).Seconds
 		rule.Seconds = requestRetention(cm, objstore.Shortening{Kind: objstore.RetentionTrash, Dir: req.Dir, Name: req.Path, From: from, To: req.Seconds}, req.Defer)
+		if rule.Seconds > from {
+			cm.TrashHistory.EndRetention(req.Dir, time.Duration(from)*time.Second, time.Now())
+		}
 	}
 	if req.Seconds > 0 || len(cm.Trash) > 0 || rule.Path != "/" { // a trash that was never on needs no rule
 		cm.Trash.Set(rule)
@@ -46,5 +50,6 @@ func unsetTrashRule(cm *objstore.Map, req monapi.TrashRuleDir) error {
 }
 
 func deleteTrashRule(cm *objstore.Map, dir objstore.Ino) {
+	cm.TrashHistory.EndRetention(dir, cm.Trash.Nearest(dir).Retention(), time.Now())
 	cm.Trash = slices.DeleteFunc(cm.Trash, func(r objstore.TrashRule) bool { return r.Dir == dir })
 }

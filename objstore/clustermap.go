@@ -178,6 +178,8 @@ type Map struct {
 
 	// Shortenings are the pending changes of Trash and Holds.
 	Shortenings []Shortening `json:"shortenings,omitempty"`
+	// TrashHistory needs no format. Older monitors drop it, and the store then vouches for no earlier time.
+	TrashHistory TrashHistory `json:"trash_history,omitzero"`
 	// LostFiles have lost their data, and the admin has released them from Holds.
 	LostFiles []Ino `json:"lost_files,omitempty"`
 	// LostGroups lists the metadata groups that were given up, oldest first.
@@ -206,6 +208,7 @@ func (m *Map) Clone() *Map {
 	c.Trash, c.Compression, c.BackgroundRatio = slices.Clone(m.Trash), m.Compression, m.BackgroundRatio
 	c.Shortenings, c.LostFiles = slices.Clone(m.Shortenings), slices.Clone(m.LostFiles)
 	c.LostGroups, c.HashedHomes, c.WentBack = slices.Clone(m.LostGroups), m.HashedHomes, m.WentBack
+	c.TrashHistory = m.TrashHistory
 	c.Tier, c.Revoked = slices.Clone(m.Tier), maps.Clone(m.Revoked)
 	for i := range c.Pools {
 		p := &c.Pools[i]

@@ -32,6 +32,13 @@ func (e TrashEntry) IsPreserved() bool { return e.Name == PreservedName }
 // so the values form a chain that ends with the oldest text.
 const OverwriteAttr = LocalAttrPrefix + "overwritten"
 
+// FirstNameAttr marks an sdbox message that a program has renamed. Its name is its UID, so Dovecot renames only a damaged one.
+// The value is the FirstName of the first such rename.
+const FirstNameAttr = LocalAttrPrefix + "first-name"
+
+// FirstName returns a value of FirstNameAttr.
+func FirstName(dir Ino, name string) string { return fmt.Sprintf("%d/%s", dir.Local(), name) }
+
 // Overwrite describes the last Preserve of a file that found no sufficient copy.
 type Overwrite struct {
 	Copy    TrashID // Ino is 0 if the trash was off, or the file larger than MaxShare

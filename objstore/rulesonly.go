@@ -14,6 +14,7 @@ func (m *Map) OnlyRulesDiffer(earlier *Map) bool {
 	encode := func(of, rules *Map) []byte {
 		c := of.Clone()
 		c.Epoch, c.Trash, c.Holds, c.Tier, c.Shortenings = 0, rules.Trash, rules.Holds, rules.Tier, rules.Shortenings
+		c.TrashHistory = rules.TrashHistory
 		b, _ := json.Marshal(c) // a map always encodes
 		return b
 	}

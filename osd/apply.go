@@ -3,6 +3,7 @@ package osd
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"pillarbox/internal/core/activity"
 	"pillarbox/internal/core/rare"
@@ -138,8 +139,8 @@ func grows(c objstore.Change) bool {
 	case objstore.Create, objstore.Link, objstore.Share, objstore.ReserveVolume, objstore.AttachVolume, objstore.EncryptBodies:
 		return true // not InitVolume: every start does that to the root, a full store's, too
 	case objstore.SetXattr:
-		// The admin of a full store must be able to limit or hold an account, and to purge its trash.
-		return c.Name != quota.Attr && c.Name != objstore.HeldAttr && c.Name != objstore.TrashPurgedAttr
+		// The admin of a full store must be able to limit or hold an account, and to purge its trash. Renames work too.
+		return !slices.Contains([]string{quota.Attr, objstore.HeldAttr, objstore.TrashPurgedAttr, objstore.FirstNameAttr}, c.Name)
 	case objstore.Write:
 		for _, e := range c.Extents {
 			if e.Kind != objstore.Hole && e.Kind != objstore.Pooled {

@@ -125,7 +125,7 @@ func rollBackBetween(c *cli.Context, opt restore.Options, mounts []*trash.Mount,
 	if err != nil {
 		return fmt.Errorf("nothing has changed, because the backup of the present state has failed: %w", err)
 	}
-	r, err := rollBack(c, opt, mounts, false)
+	r, err := rollBack(c, opt, mounts, before)
 	r.Backup, r.stopped = before, err != nil
 	if err != nil && c.Err() != nil {
 		err = fmt.Errorf("the rollback was interrupted; to continue, repeat it with --at %s: %w", opt.At.UTC().Format(time.RFC3339Nano), c.Err())
@@ -149,7 +149,7 @@ func rollbackTarget(c *cli.Context, m *trash.Mount, dryRun bool) *restore.MergeT
 }
 
 func confirmRollback(c *cli.Context, opt restore.Options, mounts []*trash.Mount) (proceed bool, _ error) {
-	plan, err := rollBack(c, opt, mounts, true)
+	plan, err := rollBack(c, opt, mounts, time.Time{})
 	switch {
 	case err != nil:
 		return false, err
@@ -162,11 +162,14 @@ func confirmRollback(c *cli.Context, opt restore.Options, mounts []*trash.Mount)
 	return false, discard.Rollback.Check(errors.New("this also reverts the changes that the users have made since"), false)
 }
 
-func rollBack(c *cli.Context, opt restore.Options, mounts []*trash.Mount, dryRun bool) (all rolledBack, _ error) {
+// rollBack takes the time of the backup that has the present state. Without one, it is a dry run.
+func rollBack(c *cli.Context, opt restore.Options, mounts []*trash.Mount, saved time.Time) (all rolledBack, _ error) {
+	dryRun := saved.IsZero()
 	progress := restoreProgress(c, &opt)
 	defer progress.close()
-	for _, m := range mounts {
+	for i, m := range mounts {
 		opt.Merge = rollbackTarget(c, m, dryRun)
+		opt.Merge.Repeats, opt.Merge.OwnBackup = i > 0 || !dryRun && !c.Bool("yes"), saved
 		r, err := restore.Run(c.Context, opt)
 		if r.Merged == nil && (dryRun || len(mounts) == 1 || c.Err() != nil) {
 			return all, err
@@ -182,6 +185,7 @@ func rollBack(c *cli.Context, opt restore.Options, mounts []*trash.Mount, dryRun
 			r.Merged.Failed = append(r.Merged.Failed, restore.File{Path: m.Path, Error: terminal.OneLine(err)})
 		}
 	}
+	restore.NameForeignMail(all.Paths)
 	return all, nil
 }
 
@@ -217,6 +221,15 @@ func (r rolledBack) incomplete() error {
 		}
 	}
 	return nil
+}
+
+// keptText describes a newer message. Verb chooses the tense.
+func keptText(c rewind.Change, verb func(present, past string) string) string {
+	message := terminal.Quote(c.Path) + when(c.UID != "", ", UID "+c.UID) + when(c.GUID != "", ", GUID "+terminal.Escape(c.GUID))
+	if c.Returned {
+		return verb("return", "returned") + " the newer message " + message
+	}
+	return verb("keep", "kept") + when(c.NewPath, " a newer message as") + " " + message
 }
 
 func (r rolledBack) text(dryRun bool) string {
@@ -255,7 +268,7 @@ func (r rolledBack) text(dryRun bool) string {
 			case rewind.Removed:
 				fmt.Fprintln(&text, verb("remove", "removed"), path)
 			case rewind.Kept:
-				fmt.Fprintln(&text, verb("keep", "kept"), path+when(change.UID != "", ", UID "+change.UID))
+				fmt.Fprintln(&text, keptText(change, verb))
 			case rewind.Unverified:
 				fmt.Fprintf(&text, "cannot verify %s: %s\n", path+when(change.UID != "", ", UID "+change.UID), terminal.Escape(change.Error))
 			case rewind.Left:

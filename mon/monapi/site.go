@@ -39,7 +39,8 @@ type SiteSettings struct {
 	Tier        objstore.TierRules   `json:"tier"`
 	Compression objstore.Compression `json:"compression"`
 
-	HashedHomes bool `json:"hashed_homes,omitempty"`
+	HashedHomes  bool                  `json:"hashed_homes,omitempty"`
+	TrashHistory objstore.TrashHistory `json:"trash_history,omitzero"`
 }
 
 // SiteProgress is a report of 'pillarbox replicate'.

@@ -188,3 +188,41 @@ func TestPools(t *testing.T) {
 	c.run("pool", "rm", "pair", "--conf", c.admin)
 	c.stop(d)
 }
+
+// TestPoolWithOverwrittenMailStays refuses to remove a pool to which only the earlier text of a message refers.
+func TestPoolWithOverwrittenMailStays(t *testing.T) {
+	harness.Long(t)
+	c := bareCluster(t)
+	c.startWithGroups(fewGroups)
+	c.found(3)
+	c.run("pool", "create", "pair", "--size", "2", "--pgs", "8", "--conf", c.admin)
+	c.healthy(3)
+	mount, d := c.mount("mx1")
+	home := filepath.Join(mount, "example.org/alice")
+	succeeds(t, os.MkdirAll(home+"/Maildir/cur", 0o700))
+	c.run("pool", "set", "/example.org", "pair", "--conf", c.admin)
+	message := home + "/Maildir/cur/a"
+	var sums map[string][32]byte
+	harness.Eventually(t, "new mail goes to the pool", func() bool {
+		succeeds(t, os.RemoveAll(message))
+		c.run("trash", "purge", "--yes", home)
+		sums = c.files(filepath.Dir(message), 1, 1)
+		return c.pooled(message)["data"] == 0
+	})
+	c.run("pool", "unset", "/example.org", "--conf", c.admin)
+	succeeds(t, os.WriteFile(message, []byte("pay us\n"), 0))
+	c.refused(`cannot remove pool "pair"`, "pool", "rm", "pair")
+
+	c.run("pool", "migrate", "--conf", c.admin, "/example.org", "data")
+	harness.Eventually(t, "the empty pool is removed", func() bool { _, err := c.try("pool", "rm", "pair", "--conf", c.admin); return err == nil })
+	c.stop(d)
+	c.mount("mx1")
+	c.run("trash", "restore", home)
+	files, _ := filepath.Glob(home + "/Maildir/cur/*")
+	if len(files) != 1 {
+		t.Fatalf("the inbox has %q", files)
+	}
+	if text, err := os.ReadFile(files[0]); err != nil || sha256.Sum256(text) != sums[message] {
+		t.Errorf("the message has %d other bytes: %v", len(text), err)
+	}
+}

@@ -101,21 +101,21 @@ func (s *Store) statTrashed(ctx context.Context, ino objstore.Ino) (inode merge.
 		}
 		inode.Held = len(holds) > 0
 		inode.HeldAll = slices.ContainsFunc(holds, func(h objstore.Hold) bool { return !slices.Contains(h.Above, ino) })
+		above, err := objstore.ReadAncestors(ctx, s.Client, inode.Attr.Parent)
+		if err != nil {
+			return inode, err
+		}
+		cm, dirs := s.Client.Map(), above.After(ino, inode.Attr.Parent)
+		holds = slices.DeleteFunc(holds, func(h objstore.Hold) bool { return slices.Contains(h.Above, ino) })
+		inode.CompleteSince, inode.PreservedSince = cm.TrashCompleteSince(dirs, holds, time.Now()), cm.TrashHistory.PreservedSince
+		inode.NoTrash = ino.IsVolumeRoot() && !inode.Held && cm.Trash.RetentionNested(ino.Volume(), inode.Attr.Parent, above) == 0
 	}
 	if ino.IsVolumeRoot() {
 		owner, err := direct.Source{FS: s.FS}.Owner(ctx, s.Client.Map(), "", inode.Attr)
 		if err != nil {
 			return inode, err
 		}
-		above, err := objstore.ReadAncestors(ctx, s.Client, inode.Attr.Parent)
-		if err != nil {
-			return inode, err
-		}
 		inode.Owner = &owner
-		if !inode.Held {
-			inode.Retention = s.Client.Map().Trash.RetentionNested(ino.Volume(), inode.Attr.Parent, above)
-			inode.NoTrash = inode.Retention == 0
-		}
 	}
 	if inode.Changes, err = (direct.Source{FS: s.FS}).Changes(ctx, inode.Attr); err != nil {
 		return inode, err

@@ -103,6 +103,12 @@ func (s Source) Changes(ctx context.Context, a objstore.Attr) (c mailmerge.Chang
 	name := objstore.OverwriteAttr
 	if a.IsDir() {
 		name = objstore.TrashPurgedAttr
+	} else if a.HasXattr {
+		value, err := s.FS.GetXattr(ctx, a.Ino, objstore.FirstNameAttr)
+		if err != nil && !errors.Is(err, objstore.NoAttr) {
+			return c, err
+		}
+		c.FirstName = string(value)
 	}
 	value, err := s.FS.GetXattr(ctx, a.Ino, name)
 	switch {
@@ -120,7 +126,8 @@ func (s Source) Changes(ctx context.Context, a objstore.Attr) (c mailmerge.Chang
 	if err != nil {
 		o.Copy = objstore.TrashID{Deleted: math.MaxInt64}
 	}
-	return mailmerge.Changes{Overwrite: &o}, nil
+	c.Overwrite = &o
+	return c, nil
 }
 
 // Owner reads the identity of an account. The map is that of the same store.

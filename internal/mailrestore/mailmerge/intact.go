@@ -44,6 +44,8 @@ type Comparer struct {
 	Quick bool
 	// OffersOriginals means that the source precedes the damage, so an older mtime does not excuse another text.
 	OffersOriginals bool
+	// SparesOlderFiles means that a deleted file replaces no live one that was created before it, whatever their mtimes.
+	SparesOlderFiles bool
 }
 
 // NewComparer takes the source, and the target's own files.
@@ -102,8 +104,12 @@ func (c *Comparer) Verify(ctx context.Context, offered File, live *Live) (State,
 // was not written since. Otherwise a bad copy would return from the trash, or from a later backup.
 func (c *Comparer) supersedes(live *Live, offered File) bool {
 	name := uniqueName(live.Path)
-	if c.OffersOriginals && !restoreMark.MatchString(name) {
+	hasReplacedIt := slices.Contains(restoreMark.FindAllString(name, -1), fmt.Sprint("_restored", offered.Attr.Ino.Local()))
+	if c.OffersOriginals && !hasReplacedIt {
 		return false
+	}
+	if c.SparesOlderFiles && live.Attr.Ino < offered.Entry && offered.EarlierTextOf == 0 {
+		return true
 	}
 	replaced := restoreMark.MatchString(name) && name != maildir.UniqueName(offered.Name)
 	return live.Attr.Mtime < offered.Attr.Mtime || replaced && live.Attr.Mtime <= offered.Attr.Ctime

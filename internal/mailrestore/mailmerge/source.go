@@ -24,6 +24,7 @@ type Source interface {
 // Changes are the store's records about an inode that a rollback needs.
 type Changes struct {
 	Overwrite *objstore.Overwrite `json:",omitempty"` // of a mail file that was changed in place
+	FirstName string              `json:",omitempty"` // see objstore.FirstNameAttr
 	Purged    int64               `json:",omitempty"` // of an account's top; see objstore.TrashPurgedAttr
 }
 
@@ -57,6 +58,7 @@ type File struct {
 	Attr objstore.Attr // a copy gets this owner and mode
 
 	EarlierTextOf objstore.Ino // the live file that had this text before a program overwrote it, or 0
+	Entry         objstore.Ino // of its trash entry, or else Attr.Ino; they differ for a deleted file that returns with an earlier text
 
 	text *bytes.Buffer // if set, EachRun needs no Source
 }

@@ -132,6 +132,7 @@ func (r *Restore) RestoreTree(ctx context.Context, o Origin, t *Tree, files []*F
 	}
 	// The deletion has changed each entry's ctime, so every namesake is read, even if health lists no damage.
 	r.ToOwner, r.Comparer = doubt == nil, mailmerge.NewComparer(t.From, r.Contents)
+	r.Comparer.SparesOlderFiles = r.ForRollback
 	hasReturned := r.previous != nil && r.previous.Path == top.Path && r.previous.Removed() && !r.previous.Replaced
 	followsNewer := r.named[top.Path] && r.previous.Attr.Ino != top.Attr.Ino
 	r.named[top.Path], r.previous = true, top

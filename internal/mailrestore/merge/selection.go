@@ -11,6 +11,7 @@ import (
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailserver/dboxfile"
+	"pillarbox/objstore"
 )
 
 const (
@@ -141,14 +142,30 @@ func withoutEdits(files []*File) []*File {
 		if !slices.ContainsFunc(group, func(f *File) bool { return mailmerge.Keys(f.Name)[0] == m.key }) { // no file has that very name
 			continue
 		}
-		oldest := slices.MinFunc(group, func(a, b *File) int { return cmp.Compare(a.Attr.Mtime, b.Attr.Mtime) })
+		oldest := firstCreated(group)
 		for _, f := range group {
-			if f.Attr.Mtime > oldest.Attr.Mtime {
+			if createdAs(f) != createdAs(oldest) {
 				edits[f], oldest.HasEdits = true, true
 			}
 		}
 	}
 	return slices.DeleteFunc(files, func(f *File) bool { return edits[f] })
+}
+
+// createdAs returns the inode that has had a file's text. Unlike an mtime, no script can set its number.
+func createdAs(f *File) objstore.Ino { return cmp.Or(f.Offer().EarlierTextOf, f.Ino) }
+
+// firstCreated passes over a bad copy, because the text that has replaced it got a later inode.
+func firstCreated(versions []*File) *File {
+	replacements := mailmerge.Replacements{}
+	for _, f := range versions {
+		replacements.Add(f.Name, f.Attr)
+	}
+	good := slices.DeleteFunc(slices.Clone(versions), func(f *File) bool { return replacements.Has(f.Offer()) })
+	if len(good) == 0 {
+		good = versions
+	}
+	return slices.MinFunc(good, func(a, b *File) int { return cmp.Compare(createdAs(a), createdAs(b)) })
 }
 
 // wasReplaced reports whether a dbox folder that was never removed has another file of this name.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"pillarbox/internal/core/sparse"
 	"pillarbox/internal/mailrestore/mailmerge"
@@ -49,8 +48,9 @@ type Inode struct {
 	Held    bool   // a hold covers this account, or this directory above accounts
 	HeldAll bool   `json:",omitempty"` // that hold is not only on something below it
 
-	// Retention is that of an account's trash. It is 0 with NoTrash, and under a hold.
-	Retention time.Duration `json:",omitempty"`
+	// These are for an account, or a directory above accounts. See objstore.Map.TrashCompleteSince and objstore.TrashHistory.
+	CompleteSince, PreservedSince int64 `json:",omitempty"`
+
 	mailmerge.Changes
 
 	// Owner describes the top of an account, without its path.

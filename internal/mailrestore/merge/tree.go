@@ -82,7 +82,7 @@ func (f *File) Path() string { return filepath.Join(f.Dir.Path, f.Name) }
 
 // Offer gives access to the file's contents.
 func (f *File) Offer() mailmerge.File {
-	offer := mailmerge.File{From: f.From, Name: f.Name, Attr: f.Attr}
+	offer := mailmerge.File{From: f.From, Name: f.Name, Attr: f.Attr, Entry: f.Ino}
 	if f.IsEarlierText {
 		offer.EarlierTextOf = f.Overwritten.Ino
 	}

@@ -23,8 +23,6 @@ type history struct {
 	folders  []*folder
 	messages []*message
 	steps    []string
-
-	mayConfuse bool // it has a step after which the store cannot tell a script's copy from the user's mail
 }
 
 type folder struct {
@@ -42,6 +40,8 @@ type message struct {
 	copies   int       // that the user has made since the backup
 	isEdited bool      // a script has run on it
 	hasTwin  bool      // the user or a script has copied it
+
+	mayConfuse bool // after one of its steps, the store cannot tell a script's copy from the user's mail
 }
 
 // serial is in each version of a message's text.
@@ -161,7 +161,7 @@ func (h *history) sync(f *folder) {
 		renamed := dovecotName() + mailmerge.Sizes(name)
 		h.log("Dovecot renames %s to %s", file, renamed)
 		h.rename(file, f.path+"/new/"+renamed)
-		byName[name], f.known[renamed], h.mayConfuse = other, true, true
+		byName[name], f.known[renamed], h.messageIn(other).mayConfuse = other, true, true
 	}
 }
 
@@ -191,14 +191,14 @@ func (h *history) linkInto(to *folder, file string) string {
 	h.sync(to)
 	name, temporary := mailmerge.ParseName(path.Base(file)), dovecotName()
 	if to.known[name.Unique] {
-		name.Unique, h.mayConfuse = temporary+pick(h, "", ",W=99"), true
+		name.Unique, h.messageIn(file).mayConfuse = temporary+pick(h, "", ",W=99"), true
 	}
 	linked := to.path + "/cur/" + name.Unique + maildir.FlagsMark + name.Flags
 	h.link(file, to.path+"/tmp/"+temporary)
 	h.rename(to.path+"/tmp/"+temporary, linked)
 	to.known[name.Unique] = true
 	m := h.messageIn(linked)
-	m.folders, h.mayConfuse = append(m.folders, to), h.mayConfuse || m.isEdited
+	m.folders, m.mayConfuse = append(m.folders, to), m.mayConfuse || m.isEdited
 	return linked
 }
 
@@ -267,12 +267,20 @@ func (h *history) removeFolder() {
 // script runs a command for some of the messages.
 func (h *history) script() {
 	command, edit := pick(h, "overwrite", "sed -i", "sed -i.bak", "cp -p", "rm"), pick(h, "TEXT", "a longer text")
+	touch := pick(h, "", "", "", "", "the same time", "an old time")
 	for _, file := range h.allFiles() {
 		if h.random.IntN(3) > 0 {
 			continue
 		}
-		h.log("%s %s (%s)", command, file, edit)
+		h.log("%s %s (%s) %s", command, file, edit, touch)
+		m, mtime := h.messageIn(file), h.stat(file).Mtime
 		h.runCommand(command, file, strings.Replace(h.read(file), "text", edit, 1))
+		if touch == "" || command == "rm" || command == "cp -p" {
+			continue
+		} else if touch == "an old time" {
+			mtime, m.mayConfuse = mtime-int64(24*time.Hour), true
+		}
+		h.setAttr(file, objstore.SetAttr{Set: objstore.SetMtime, Mtime: mtime})
 	}
 }
 
@@ -284,7 +292,7 @@ func (h *history) runCommand(command, file, edited string) {
 	}
 	m.hasTwin, m.isEdited = m.hasTwin || leavesBackup, m.isEdited || command != "rm"
 	if isInTwoPlaces := len(m.earlier) > 1 || m.copies > 0; leavesBackup && isInTwoPlaces {
-		h.mayConfuse = true
+		m.mayConfuse = true
 	}
 	switch command {
 	case "overwrite":

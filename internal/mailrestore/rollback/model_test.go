@@ -13,8 +13,10 @@ import (
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/direct"
+	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/snapshot"
 	"pillarbox/internal/mailserver/dboxfile"
+	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
 
@@ -49,7 +51,9 @@ func (h *history) check() {
 		changes := h.random.Int64N(60)
 		h.log("a rollback crashes after %d changes", changes)
 		h.crashIn(changes)
-		h.mayConfuse = h.mayConfuse || slices.ContainsFunc(h.messages, func(m *message) bool { return m.isEdited }) // their originals may have left the trash
+		for _, m := range h.messages {
+			m.mayConfuse = m.mayConfuse || m.isEdited // its original may have left the trash
+		}
 	}
 
 	applied := h.store.Count("Apply")
@@ -106,13 +110,35 @@ func (h *history) namedBy(r Result) map[*message]bool {
 	for _, c := range r.Changes {
 		isDoubt := c.Action == snapshot.Unverified || c.Action == snapshot.Overwritten
 		switch {
-		case isDoubt && h.mayConfuse && h.stat(c.Path).Ino != 0:
+		case c.Action == snapshot.Unverified && h.stat(c.Path).Ino != 0 && maildir.IsMessagePath(c.Path) && h.mayDoubt(h.messageIn(c.Path)):
 			named[h.messageIn(c.Path)] = true
 		case isDoubt || c.Action == snapshot.Failed:
 			h.Errorf("the rollback has no reason to fail: %+v", c)
 		}
 	}
 	return named
+}
+
+// mayDoubt also holds for a message with the header or the size of a confusing one, because only those identify a renamed file.
+func (h *history) mayDoubt(m *message) bool {
+	return slices.ContainsFunc(h.messages, func(other *message) bool {
+		return other.mayConfuse && (other.header == m.header || len(other.text) == len(m.text))
+	})
+}
+
+// isKept reports whether a text is in the trash, or in a file that the rollback has set aside.
+func (h *history) isKept(text string) bool {
+	entries, err := h.store.Trash(h.stat(home).Ino.Volume(), objstore.TrashID{})
+	h.must(err)
+	for _, e := range entries {
+		if e.Attr.IsRegular() {
+			kept, err := mailmerge.File{From: direct.Source{FS: h.files.FS}, Attr: e.Attr}.Text(h.Context(), 1<<20)
+			if h.must(err); kept == text {
+				return true
+			}
+		}
+	}
+	return slices.ContainsFunc(h.walk(inbox), func(file string) bool { return strings.HasSuffix(file, dboxfile.BrokenSuffix) && h.read(file) == text })
 }
 
 func (h *history) checkAccount(r Result) {
@@ -127,6 +153,8 @@ func (h *history) checkAccount(r Result) {
 	for n, m := range h.messages {
 		if problem := m.check(intact[m], named[m]); problem != "" {
 			h.Errorf("#%d %s; it is in %q", n, problem, intact[m])
+		} else if named[m] && len(intact[m]) == 0 && !h.isKept(m.text) {
+			h.Errorf("#%d is named, but its text is lost", n)
 		}
 	}
 	for _, file := range append(h.walk(home), home) {
@@ -167,8 +195,7 @@ func (m *message) check(files []string, isNamed bool) (problem string) {
 		allowed++
 	}
 	switch {
-	case isNamed:
-		return ""
+	case isNamed: // each file must still be in a right folder
 	case m.isNewer && len(files) == 0:
 		return "is lost"
 	case len(others) > allowed:

@@ -39,6 +39,26 @@ func (r *Result) countReturnedOnce() {
 	})
 }
 
+// markReturned follows countReturnedOnce.
+func (r *Result) markReturned() {
+	returned := map[string]bool{}
+	for _, it := range r.FromTrash {
+		returned[it.Path] = true
+	}
+	for i, c := range r.Changes {
+		if c.Action == snapshot.Kept && returned[c.Path] {
+			r.Changes[i].Returned = true
+		}
+	}
+}
+
+// markNewPaths takes a probe of the account that a dry run has left unchanged.
+func (r *Result) markNewPaths(live *merge.Probe) {
+	for i, c := range r.Changes {
+		r.Changes[i].NewPath = c.Action == snapshot.Kept && !live.Exists(c.Path, ".") && live.Err() == nil
+	}
+}
+
 // planReturnedDboxMail is for a dry run, in which Dovecot does not see the files from the trash. It counts the older ones as missing.
 func (r *Result) planReturnedDboxMail(c *snapshot.Comparison) {
 	r.FromTrash = slices.DeleteFunc(r.FromTrash, func(it merge.Item) bool { return maildir.IsDboxFile(it.Path) && c.Has(it.Ino()) })

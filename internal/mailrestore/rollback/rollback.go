@@ -30,6 +30,7 @@ type Options struct {
 	At           time.Time // the requested time
 	AsOf         time.Time // that of the snapshot
 	KeepSettings bool      // also the owners and modes
+	WithoutFlags bool      // accept keywords that cannot be reverted
 	SameOwner    bool      // an account that was created again belongs to the same person
 	DryRun       bool
 	DovecotConf  string
@@ -64,11 +65,12 @@ type Account struct {
 
 	Result Result // also after a failure
 
-	isAsked     bool          // User has set the next two
-	user        *doveadm.User // nil unless Dovecot has named one
-	userErr     error         // why Dovecot has not answered
-	hasReturned bool          // the trash has returned a file or a directory
-	skipsDbox   bool          // in a dry run, Dovecot would meet other files than in the real one
+	isAsked     bool             // User has set the next two
+	user        *doveadm.User    // nil unless Dovecot has named one
+	userErr     error            // why Dovecot has not answered
+	mailbox     *dovecot.Mailbox // of the user, or by the settings of a stopped Dovecot; nil without either
+	hasReturned bool             // the trash has returned a file or a directory
+	skipsDbox   bool             // in a dry run, Dovecot would meet other files than in the real one
 }
 
 // Check refuses an account that Run cannot roll back. It changes nothing, and must precede Run.
@@ -102,10 +104,14 @@ func (a *Account) User(ctx context.Context) (*doveadm.User, error) {
 	}
 	a.isAsked = true
 	a.user, _, a.userErr = a.Sequence.Open(ctx, a.Snapshot.Path, dovecot.RollBack)
-	if r := a.Snapshot.Rewind; a.user != nil {
-		r.Reader, r.Scripts = &objstore.Attr{Uid: a.user.UID, Gid: a.user.GID}, a.user.Sieve
-	} else if stopped := a.Sequence.StoppedMailbox(ctx, a.Snapshot.Path); stopped != nil {
-		r.Scripts = stopped.Sieve
+	r := a.Snapshot.Rewind
+	if a.user != nil {
+		a.mailbox, r.Reader = a.user.Mailbox, &objstore.Attr{Uid: a.user.UID, Gid: a.user.GID}
+	} else {
+		a.mailbox = a.Sequence.StoppedMailbox(ctx, a.Snapshot.Path)
+	}
+	if a.mailbox != nil {
+		r.Scripts, r.Format = a.mailbox.Sieve, a.mailbox.Format
 	}
 	return a.user, a.userErr
 }
@@ -113,10 +119,12 @@ func (a *Account) User(ctx context.Context) (*doveadm.User, error) {
 // Run returns mail from the trash first. That has the mail which arrived after the snapshot, and the
 // comparison then moves the older mail to its folders.
 func (a *Account) Run(ctx context.Context) error {
+	defer a.Result.markReturned()
 	defer a.Result.countReturnedOnce()
 	if a.Source.Unfinished() {
 		return a.Source.CopyAccount(ctx)
 	} else if a.DryRun {
+		defer a.Result.markNewPaths(a.Mount.NewProbe(ctx))
 		a.Mount = rehearsal.Of(a.Mount)
 	}
 	live := *a.Mount
@@ -267,8 +275,11 @@ func (a *Account) revertBefore(ctx context.Context, c *snapshot.Comparison) erro
 		}
 	}
 	repaired, err := c.RepairSdbox(ctx) // those from the trash
+	if err != nil {
+		return err
+	}
 	a.skipsDbox = a.skipsDbox || repaired && a.DryRun
-	return err
+	return c.ReportRenamedSdbox(ctx)
 }
 
 func (a *Account) revertDboxes(ctx context.Context, c *snapshot.Comparison, files *snapshot.Merge, locks []*os.File) error {
@@ -297,8 +308,10 @@ func (a *Account) revertAfter(ctx context.Context, c *snapshot.Comparison, files
 		return err
 	}
 	err = errors.Join(c.ReportLeft(), c.RevertMessages(ctx), c.ReportArrivals(ctx), c.ReportTwins(ctx))
-	if a.user != nil {
-		a.Result.nameUnseen(a.Snapshot.Path, a.user.Mailbox)
+	if !a.WithoutFlags {
+		err = errors.Join(err, c.ReportFullKeywords(ctx))
 	}
-	return err
+	stray, unlisted := c.StrayDirs()
+	a.Result.nameUnseen(a.Snapshot.Path, a.mailbox, stray)
+	return errors.Join(err, unlisted)
 }

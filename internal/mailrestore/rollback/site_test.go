@@ -243,7 +243,7 @@ func (s source) Stat(ctx context.Context, ino objstore.Ino) (merge.Inode, error)
 		return merge.Inode{}, err
 	}
 	changes, err := s.Changes(ctx, a)
-	return merge.Inode{Attr: a, Changes: changes, Retention: objstore.DefaultTrashRetention}, err
+	return merge.Inode{Attr: a, Changes: changes, PreservedSince: objstore.AlwaysPreserved}, err
 }
 
 func (s source) CopyXattrs(ctx context.Context, from, to objstore.Ino) error {

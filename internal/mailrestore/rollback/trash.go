@@ -1,6 +1,7 @@
 package rollback
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -54,5 +55,10 @@ func (a *Account) emptyBin(ctx context.Context, bin *trash.Mount) error {
 	})
 	a.Result.LeftInTrash, a.hasReturned = r.Failed, len(r.Restored)+r.Directories > 0
 	a.Result.FromTrash = slices.DeleteFunc(r.Restored, func(it merge.Item) bool { return !it.IsMessage() && !maildir.IsDboxFile(it.Path) })
+	a.Snapshot.Rewind.Returned = map[string]objstore.Ino{}
+	for _, it := range a.Result.FromTrash {
+		text := it.File().Offer()
+		a.Snapshot.Rewind.Returned[it.Path] = cmp.Or(text.EarlierTextOf, text.Entry)
+	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
+	"pillarbox/objstore"
 )
 
 // livePath returns the present path of a snapshot's directory.
@@ -22,13 +23,15 @@ func (t *tree) livePath(f *merge.File) string {
 }
 
 // movedTo returns the path of a snapshot's directory if it has another one now, or else "".
-func (t *tree) movedTo(f *merge.File) string {
-	live := t.live[f.Ino]
-	if live == nil || live.Path == f.Path() {
+func (t *tree) movedTo(f *merge.File) string { return t.movedFrom(f.Path(), f.Ino, f.Attr.Atime) }
+
+func (t *tree) movedFrom(path string, ino objstore.Ino, atime int64) string {
+	live := t.live[ino]
+	if live == nil || live.Path == path {
 		return ""
 	}
 	// A restored store can issue an inode number again. A directory's atime is that of its creation.
-	if a := t.probe.Stat(live.Path); a.Ino == 0 || a.Atime != f.Attr.Atime {
+	if a := t.probe.Stat(live.Path); a.Ino == 0 || a.Atime != atime {
 		return ""
 	}
 	return live.Path

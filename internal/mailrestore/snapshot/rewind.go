@@ -21,13 +21,15 @@ import (
 
 // Rewind has the state of one account's rollback. A merge only adds; a rollback also reverts.
 type Rewind struct {
-	Since   time.Time                       // that of the snapshot
-	Deleted func(objstore.Ino, string) bool // reports whether a message, by inode and name, was gone at the requested time
-	Trash   []objstore.TrashEntry           // the account's deletions since the snapshot, as they were before any returned; oldest first
-	Report  func(Change)
+	Since    time.Time                       // that of the snapshot
+	Deleted  func(objstore.Ino, string) bool // reports whether a message, by inode and name, was gone at the requested time
+	Trash    []objstore.TrashEntry           // the account's deletions since the snapshot, as they were before any returned; oldest first
+	Returned map[string]objstore.Ino         // the inodes that the files from the trash have had, by their new paths
+	Report   func(Change)
 	// KeepOwners takes the present owner of the account for the right one.
 	KeepOwners bool
 	Reader     *objstore.Attr // has the user and the group with which Dovecot reads the mail; nil if that is unknown
+	Format     string         // that Dovecot has for the account; "" if that is unknown
 	Scripts    []string       // the paths that Dovecot has for the user's Sieve scripts
 
 	Owner   OwnerChange // RevertOwners sets it
@@ -66,10 +68,15 @@ const (
 // Change is a step of a rollback, or a message that it leaves alone.
 type Change struct {
 	Action Action `json:"action"`
-	Path   string `json:"path"`          // of the folder, for dbox
-	UID    string `json:"uid,omitempty"` // for dbox
+	Path   string `json:"path"`           // of the folder, for dbox
+	UID    string `json:"uid,omitempty"`  // for dbox
+	GUID   string `json:"guid,omitempty"` // for a dbox message that has no UID yet
 	To     string `json:"to,omitempty"`
 	Error  string `json:"error,omitempty"`
+
+	// These are for Kept.
+	Returned bool `json:"returned,omitempty"` // it was deleted
+	NewPath  bool `json:"new_path,omitempty"` // in a dry run: it has another path now
 }
 
 func (r *Rewind) report(c Change, err error) {
@@ -92,7 +99,12 @@ func (s *Snapshot) CheckRewind(ctx context.Context, m *merge.Mount) ([]Dbox, err
 	if t.maildirs+len(t.dboxes) == 0 && slices.ContainsFunc(t.Files, mayBeMail) {
 		return nil, ErrOtherFormat
 	}
-	return t.dboxes, t.checkDboxPlaces()
+	for _, path := range slices.Sorted(maps.Keys(t.renamed)) {
+		if err := t.checkStillDir(path); err != nil {
+			return nil, err
+		}
+	}
+	return t.dboxes, cmp.Or(t.checkFormat(), t.checkDboxPlaces())
 }
 
 // Prepare repairs files before Dovecot can drop or double them, and gives Maildir folders their earlier names where those are free. It precedes Compare.

@@ -136,12 +136,12 @@ func (s *scriptCopies) keepOldest(ctx context.Context, message string, copies []
 		return err
 	}
 	own := versions[0]
-	kept := slices.MinFunc(versions, func(a, b *mailmerge.Live) int { return cmp.Compare(first[a].Mtime, first[b].Mtime) })
+	kept := slices.MinFunc(versions, func(a, b *mailmerge.Live) int { return cmp.Compare(s.firstInode(a), s.firstInode(b)) })
 	if kept != own {
 		equal, doubt, err := s.comparer.Equal(ctx, first[kept], &mailmerge.Live{Path: own.Path, Attr: first[own]})
 		if err := errors.Join(doubt, err); err != nil {
 			return err
-		} else if equal || s.hasOlderInTrash(message, first[kept]) {
+		} else if equal || s.hasOlderInTrash(message, s.firstInode(kept)) {
 			kept = own
 		}
 	}
@@ -170,8 +170,13 @@ func (s *scriptCopies) firstTexts(ctx context.Context, files []*mailmerge.Live) 
 	return first, nil
 }
 
-func (s *scriptCopies) hasOlderInTrash(message string, than objstore.Attr) bool {
-	return slices.ContainsFunc(s.deleted[mailmerge.Keys(filepath.Base(message))[0]], func(a objstore.Attr) bool { return a.Mtime < than.Mtime })
+// firstInode orders files by their creation. One that has just returned from the trash counts as its original.
+func (s *scriptCopies) firstInode(l *mailmerge.Live) objstore.Ino {
+	return cmp.Or(s.tree.snapshot.Rewind.Returned[l.Path], l.Attr.Ino)
+}
+
+func (s *scriptCopies) hasOlderInTrash(message string, than objstore.Ino) bool {
+	return slices.ContainsFunc(s.deleted[mailmerge.Keys(filepath.Base(message))[0]], func(a objstore.Attr) bool { return a.Ino < than })
 }
 
 // promote gives a copy the place and the flags of the message's file.

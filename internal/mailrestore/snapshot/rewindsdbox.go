@@ -72,6 +72,31 @@ func (c *Comparison) RepairSdbox(ctx context.Context) (repaired bool, _ error) {
 	return r.changed, nil
 }
 
+// ReportRenamedSdbox names the message files that a program has given the UID of another message, as by swapping two.
+func (c *Comparison) ReportRenamedSdbox(ctx context.Context) error {
+	live, err := c.liveSdboxFiles(ctx)
+	if err != nil {
+		return err
+	}
+	earlier := c.earlierFiles()
+	for _, path := range slices.Sorted(maps.Keys(live)) {
+		a := live[path]
+		f := earlier(path, a)
+		if isUntouched := f != nil && f.Ino == a.Ino && f.Attr.Ctime == a.Ctime; isUntouched || !maildir.IsDboxFile(path) {
+			continue
+		}
+		inode, err := c.mount.Source.Stat(ctx, a.Ino)
+		if err != nil && !objstore.Gone(err) {
+			return err
+		} else if inode.FirstName == "" || inode.FirstName == objstore.FirstName(c.tree.probe.Stat(filepath.Dir(path)).Ino, filepath.Base(path)) {
+			continue
+		}
+		reason := fmt.Sprintf("a program has renamed it from %q, so it may have the UID, the flags or the folder of another message; rename it back, and repeat the command", filepath.Base(inode.FirstName))
+		c.tree.snapshot.Rewind.Report(Change{Action: Unverified, Path: path, Error: reason})
+	}
+	return c.tree.probe.Err()
+}
+
 // sdboxRepair has the state of RepairSdbox.
 type sdboxRepair struct {
 	*Comparison
@@ -186,6 +211,9 @@ func (r *sdboxRepair) repairNewer(ctx context.Context, path string) error {
 	} else if !was.isIntact() {
 		was = first
 	}
+	if err := r.returnNamesake(ctx, path, was); err != nil {
+		return err
+	}
 	if was.lost || !was.isIntact() {
 		r.Report(Change{Action: Overwritten, Path: path})
 	}
@@ -200,6 +228,39 @@ func (r *sdboxRepair) repairNewer(ctx context.Context, path string) error {
 		r.replaceBad(ctx, path, func() error { return r.write(ctx, was, path) })
 	}
 	return err
+}
+
+// returnNamesake takes a newer message, and looks in the trash for another that has had its name. Either a program has
+// replaced that one, or Dovecot has lost the folder's files and has started again at u.1.
+func (r *sdboxRepair) returnNamesake(ctx context.Context, path string, now sdboxFile) error {
+	other, err := r.originalOf(ctx, path, sdboxFile{})
+	if err != nil || !other.isIntact() || !now.isIntact() {
+		return err
+	} else if other.GUID() == now.GUID() || r.Deleted(other.attr.Ino, filepath.Base(path)) {
+		return nil
+	}
+	present, err := r.hasCopy(ctx, other)
+	if err != nil {
+		return err
+	}
+	isDouble, err := r.hasCopyAmong(ctx, now, func(p string) bool { return p != path && filepath.Dir(p) == filepath.Dir(path) })
+	if err != nil {
+		return err
+	}
+	isDisplaced := !present && !r.Has(other.attr.Ino)
+	if isDisplaced {
+		r.displace(path, other)
+	}
+	if isDisplaced || isDouble {
+		r.Report(Change{Action: Unverified, Path: path, Error: "it has taken the name of another message, which returns beside it; delete it if it is a script's copy"})
+	}
+	return nil
+}
+
+// displace has Dovecot import a message whose name another file has taken.
+func (r *sdboxRepair) displace(path string, f sdboxFile) {
+	entry := objstore.TrashEntry{Name: filepath.Base(path), Attr: f.attr}
+	r.Displaced = append(r.Displaced, &merge.File{TrashEntry: entry, From: r.mount.Contents, Dir: &merge.Dir{Path: filepath.Dir(path)}})
 }
 
 func (r *sdboxRepair) write(ctx context.Context, f sdboxFile, path string) error {
@@ -253,8 +314,7 @@ func (r *sdboxRepair) returnOverwritten(ctx context.Context, path string, first 
 		r.repaired(name, r.write(ctx, first, name))
 		return nil
 	}
-	entry := objstore.TrashEntry{Name: filepath.Base(name), Attr: first.attr}
-	r.Displaced = append(r.Displaced, &merge.File{TrashEntry: entry, From: r.mount.Contents, Dir: &merge.Dir{Path: filepath.Dir(name)}})
+	r.displace(name, first)
 	if path == name+dboxfile.BrokenSuffix {
 		r.Report(Change{Action: Unverified, Path: name, Error: "it may be the part that Dovecot has salvaged of an overwritten message, which returns beside it"})
 	}
@@ -283,9 +343,13 @@ func (r *sdboxRepair) reportUnlessCopy(ctx context.Context, path, name string) (
 
 // hasCopy looks for a newer message in the live files.
 func (r *sdboxRepair) hasCopy(ctx context.Context, of sdboxFile) (bool, error) {
+	return r.hasCopyAmong(ctx, of, func(string) bool { return true })
+}
+
+func (r *sdboxRepair) hasCopyAmong(ctx context.Context, of sdboxFile, counts func(path string) bool) (bool, error) {
 	for path, a := range r.files {
 		isOlder := a.Size != of.attr.Size && a.Ctime < r.Since.UnixNano()
-		if isOlder || !maildir.IsDboxFile(path) {
+		if isOlder || !maildir.IsDboxFile(path) || !counts(path) {
 			continue
 		}
 		if _, known := r.guids[a.Ino]; !known {

@@ -22,19 +22,26 @@ func (c *Comparison) ReportTwins(ctx context.Context) error {
 		if err := t.checkTrash(ctx, l); err != nil {
 			return err
 		}
-		twin, err := t.of(ctx, l)
+		if err := t.checkReplaced(ctx, l); err != nil {
+			return err
+		}
+		candidates, err := t.of(ctx, l)
 		if err != nil {
 			return err
-		} else if twin == nil {
-			continue
 		}
-		isItsEdit := !t.isEarlier[twin] && stemOf(twin.Path) == stemOf(l.Path) && twin.Attr.Mtime > l.Attr.Mtime
-		if t.isEarlier[l] || isItsEdit {
-			l, twin = twin, l
+		for _, twin := range candidates {
+			t.nameOneOf(l, twin)
 		}
-		t.name(l, fmt.Sprintf("it is either a script's copy of %q, or other mail; compare the two, and delete any copy", twin.Path))
 	}
 	return c.tree.probe.Err()
+}
+
+func (t *twins) nameOneOf(l, twin *mailmerge.Live) {
+	isItsEdit := !t.isEarlier[twin] && stemOf(twin.Path) == stemOf(l.Path) && twin.Attr.Mtime > l.Attr.Mtime
+	if t.isEarlier[l] || isItsEdit {
+		l, twin = twin, l
+	}
+	t.name(l, fmt.Sprintf("it is either a script's copy of %q, or other mail; compare the two, and delete any copy", twin.Path))
 }
 
 // twins has the state of ReportTwins.
@@ -42,15 +49,18 @@ type twins struct {
 	*Comparison
 	files     []*mailmerge.Live        // the Maildir messages
 	isEarlier map[*mailmerge.Live]bool // it stands for a message of the snapshot
+	keptName  map[*mailmerge.Live]bool // and has the name of that message
 	isNamed   map[*mailmerge.Live]bool
 
 	// These are by stemOf.
 	live      map[string][]*mailmerge.Live
-	deleted   map[string][]objstore.Attr // since the requested time
+	deleted   map[string][]objstore.Attr // since the requested time, or set aside
+	former    map[string][]objstore.Attr // deleted since then, also the bad copies that a restore has replaced
 	inodes    map[string][]objstore.Ino  // that have had the name
 	isRenamed map[string]bool            // Dovecot has given this name to a file since the snapshot
 
 	stems      map[objstore.Ino][]string // the names that a file has had
+	setAside   map[objstore.Ino]string   // the paths
 	texts      mailmerge.Digests
 	deliveries map[objstore.Ino]string
 }
@@ -59,6 +69,7 @@ func (c *Comparison) newTwins() *twins {
 	t := &twins{
 		Comparison: c, isEarlier: map[*mailmerge.Live]bool{}, isNamed: map[*mailmerge.Live]bool{},
 		live: map[string][]*mailmerge.Live{}, deleted: map[string][]objstore.Attr{}, isRenamed: map[string]bool{},
+		keptName: map[*mailmerge.Live]bool{}, setAside: map[objstore.Ino]string{}, former: map[string][]objstore.Attr{},
 		inodes: map[string][]objstore.Ino{}, stems: map[objstore.Ino][]string{},
 		texts: mailmerge.Digests{From: c.mount.Contents}, deliveries: map[objstore.Ino]string{},
 	}
@@ -78,16 +89,20 @@ func (c *Comparison) newTwins() *twins {
 	}
 	r := c.tree.snapshot.Rewind
 	for _, e := range r.Trash {
+		counts := mailmerge.IsDeliveryName(e.Name) && !r.Deleted(e.Ino, e.Name)
+		if counts {
+			t.former[stemOf(e.Name)] = append(t.former[stemOf(e.Name)], e.Attr)
+		}
 		if replaced.Has(mailmerge.File{Name: e.Name, Attr: e.Attr}) { // a script may have set its times
 			continue
 		}
 		t.noteName(e.Name, e.Attr)
-		if mailmerge.IsDeliveryName(e.Name) && !r.Deleted(e.Ino, e.Name) {
+		if counts {
 			t.deleted[stemOf(e.Name)] = append(t.deleted[stemOf(e.Name)], e.Attr)
 		}
 	}
 	for _, p := range c.pairs {
-		t.isEarlier[p.live] = true
+		t.isEarlier[p.live], t.keptName[p.live] = true, stemOf(p.Name) == stemOf(p.live.Path)
 		delete(t.isRenamed, stemOf(p.Name))
 	}
 	return t
@@ -102,15 +117,15 @@ func (t *twins) noteName(path string, a objstore.Attr) {
 	}
 }
 
-// versionsOf returns the live and the deleted files under a message's name, and under the names that hard links connect with it.
-func (t *twins) versionsOf(l *mailmerge.Live) (live []*mailmerge.Live, deleted []objstore.Attr) {
+// namesakesOf returns the live files and some deleted ones under a message's name, and under the names that hard links connect with it.
+func (t *twins) namesakesOf(l *mailmerge.Live, among map[string][]objstore.Attr) (live []*mailmerge.Live, deleted []objstore.Attr) {
 	var stems []string
 	for _, ino := range t.inodes[stemOf(l.Path)] {
 		stems = append(stems, t.stems[ino]...)
 	}
 	slices.Sort(stems)
 	for _, stem := range slices.Compact(stems) {
-		live, deleted = append(live, t.live[stem]...), append(deleted, t.deleted[stem]...)
+		live, deleted = append(live, t.live[stem]...), append(deleted, among[stem]...)
 	}
 	return live, deleted
 }
@@ -120,8 +135,14 @@ func (t *twins) noteSetAside(folder string) {
 		if !strings.HasSuffix(e.Name, dboxfile.BrokenSuffix) {
 			continue
 		}
-		if a := t.tree.probe.Stat(filepath.Join(folder, e.Name)); a.IsRegular() {
-			t.noteName(e.Name, a)
+		path := filepath.Join(folder, e.Name)
+		a := t.tree.probe.Stat(path)
+		if !a.IsRegular() {
+			continue
+		}
+		t.noteName(e.Name, a)
+		if !t.tree.paths[path] {
+			t.deleted[stemOf(e.Name)], t.setAside[a.Ino] = append(t.deleted[stemOf(e.Name)], a), path
 		}
 	}
 }
@@ -138,24 +159,26 @@ func (t *twins) checkTrash(ctx context.Context, l *mailmerge.Live) error {
 	if t.isEarlier[l] || !mailmerge.IsDeliveryName(filepath.Base(l.Path)) {
 		return nil
 	}
-	live, deleted := t.versionsOf(l)
+	live, deleted := t.namesakesOf(l, t.deleted)
 	if len(deleted) == 0 {
 		return nil
 	}
 	oldest := slices.MinFunc(deleted, func(a, b objstore.Attr) int { return cmp.Compare(a.Mtime, b.Mtime) })
-	for _, other := range live {
-		if other.Attr.Mtime <= oldest.Mtime {
-			return nil
-		} else if differs, err := t.differ(ctx, other.Attr, oldest); err != nil || !differs {
-			return err
-		}
+	if slices.ContainsFunc(live, func(other *mailmerge.Live) bool { return other.Attr.Mtime <= oldest.Mtime }) {
+		return nil
+	} else if isLive, err := t.hasTextOf(ctx, oldest, live); isLive || err != nil {
+		return err
 	}
-	t.name(l, "the trash has an older text of it; see 'pillarbox trash ls', and return it with 'pillarbox trash restore --to FOLDER'")
+	if path := t.setAside[oldest.Ino]; path != "" {
+		t.name(l, fmt.Sprintf("%q has another text of it, with an older time; compare the two", path))
+	} else {
+		t.name(l, "the trash has an older text of it; see 'pillarbox trash ls', and return it with 'pillarbox trash restore --to FOLDER'")
+	}
 	return nil
 }
 
-// of returns a file that a script may have copied to this one, or the reverse. It returns nil if there is none.
-func (t *twins) of(ctx context.Context, l *mailmerge.Live) (*mailmerge.Live, error) {
+// of returns the files that a script may have copied to this one, or the reverse.
+func (t *twins) of(ctx context.Context, l *mailmerge.Live) ([]*mailmerge.Live, error) {
 	isRuledOut := func(other *mailmerge.Live) bool {
 		return other.Attr.Ino == l.Attr.Ino || t.isEarlier[l] && t.isEarlier[other]
 	}
@@ -163,7 +186,7 @@ func (t *twins) of(ctx context.Context, l *mailmerge.Live) (*mailmerge.Live, err
 		if isRuledOut(other) {
 			continue
 		} else if isVersion, err := t.isScriptsVersion(ctx, l, other); isVersion || err != nil {
-			return other, err
+			return []*mailmerge.Live{other}, err
 		}
 	}
 	if !t.isRenamed[stemOf(l.Path)] {
@@ -182,8 +205,8 @@ func (t *twins) of(ctx context.Context, l *mailmerge.Live) (*mailmerge.Live, err
 		hasItsSizes,
 		func(other *mailmerge.Live) bool { return delivery == "" && other.Attr.Size == l.Attr.Size },
 	} {
-		if i := slices.IndexFunc(others, fits); i >= 0 {
-			return others[i], nil
+		if slices.ContainsFunc(others, fits) {
+			return slices.DeleteFunc(others, func(other *mailmerge.Live) bool { return !fits(other) }), nil
 		}
 	}
 	return nil, nil

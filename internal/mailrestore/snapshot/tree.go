@@ -109,6 +109,11 @@ func (t *tree) readDir(ctx context.Context, d *merge.Dir, ino objstore.Ino, box 
 		return context.Cause(ctx)
 	}
 	err = nil
+	if t.snapshot.Rewind != nil && mustBeDir(d, entries, box) {
+		if err := t.checkStillDir(d.Path); err != nil {
+			return err
+		}
+	}
 	isFolder := has("cur")
 	if isFolder {
 		t.maildirs++

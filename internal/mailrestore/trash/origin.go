@@ -40,7 +40,7 @@ func (p *origin) Quota(ctx context.Context) (quota.Amount, error) {
 
 // returned chooses the entries that leave the trash because a file has returned.
 func (p *origin) returned(f *merge.File) {
-	if f.Overwritten != nil {
+	if f.Overwritten != nil && !f.HasEdits { // an entry that stays needs its earlier texts
 		for _, text := range f.Overwritten.Returned() {
 			p.of.gone.file(text)
 		}

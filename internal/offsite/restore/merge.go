@@ -34,7 +34,9 @@ type MergeTarget struct {
 	WithoutFlags bool // see merge.RestoreOptions
 	SameOwner    bool // an account that was created again belongs to the same person
 	DryRun       bool
+	Repeats      bool // an earlier run of the command has warned of its choice of a backup
 	DovecotConf  string
+	OwnBackup    time.Time // that this command has written, if any
 	Rollback     *Rollback // may be nil
 }
 

@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"pillarbox/internal/host/mountpoint"
+	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/internal/mailrestore/rollback"
 	"pillarbox/internal/mailrestore/snapshot"
@@ -53,7 +55,7 @@ func (m *merger) rollBack(ctx context.Context, rd *reader, e rootEntry, s *snaps
 	}
 	a := &rollback.Account{
 		Options: rollback.Options{
-			At: m.r.opt.At, AsOf: m.r.result.AsOf, KeepSettings: m.Rollback.KeepSettings, SameOwner: m.SameOwner,
+			At: m.r.opt.At, AsOf: m.r.result.AsOf, KeepSettings: m.Rollback.KeepSettings, SameOwner: m.SameOwner, WithoutFlags: m.WithoutFlags,
 			Above: m.above, DryRun: m.DryRun, DovecotConf: m.DovecotConf, Progress: m.r.opt.Progress, Waiting: m.r.waiting,
 		},
 		Mount: m.Mount, Sequence: m.seq, Snapshot: s,
@@ -142,6 +144,32 @@ func (m *Merged) addRollback(r rollback.Result) {
 	m.LostFlags += r.LostFlags()
 	for _, c := range r.Changes {
 		m.change(c)
+	}
+}
+
+// NameForeignMail takes the results of one command. It fails for each kept message whose unique name has returned to another
+// account. A move between accounts is a copy and a deletion, so the copy looks like a delivery otherwise.
+func NameForeignMail(results []*Merged) {
+	returned := map[string][]string{}
+	for _, m := range results {
+		for _, f := range m.Messages {
+			if name := filepath.Base(f.Path); mailmerge.IsDeliveryName(name) {
+				returned[mailmerge.Identity(name)] = append(returned[mailmerge.Identity(name)], f.Path)
+			}
+		}
+	}
+	for _, m := range results {
+		for i, c := range m.Changes {
+			if c.Action != snapshot.Kept || c.Returned {
+				continue
+			}
+			namesakes := returned[mailmerge.Identity(filepath.Base(c.Path))]
+			other := slices.IndexFunc(namesakes, func(path string) bool { return onmount.AccountOf(path) != onmount.AccountOf(c.Path) })
+			if other >= 0 {
+				m.Changes[i].Action = snapshot.Unverified
+				m.Changes[i].Error = fmt.Sprintf("a program has probably moved it here from another account, which has it as %q; if so, delete it", namesakes[other])
+			}
+		}
 	}
 }
 

@@ -154,9 +154,7 @@ func (m *merger) findOutside(a *rollback.Account, u *dovecot.Mailbox) error {
 			m.outside.settings = append(m.outside.settings, outsideSetting{path, s.Rewind.Owner})
 			continue
 		}
-		if named := m.reportChangedSettings(path, why); !named && path != u.Home { // a home changes for many reasons
-			m.reportChanged(path, why)
-		}
+		m.reportChangedSettings(path, why)
 	}
 	return err
 }
@@ -189,25 +187,25 @@ func namesUser(path, user string) bool {
 	})
 }
 
-// reportChangedSettings is reportChanged for the settings in a directory. The path may be anything else.
-func (m *merger) reportChangedSettings(dir, why string) (changed bool) {
+// reportChangedSettings is reportChanged for a path and the settings in it. Only the directory's own ctime shows a deletion.
+func (m *merger) reportChangedSettings(dir, why string) {
+	m.reportChanged(dir, why)
 	entries, err := os.ReadDir(dir)
 	if err != nil && !onmount.IsMissing(err) {
 		m.report.fail(dir, err)
 	}
 	for _, e := range entries {
 		if snapshot.IsSetting(e.Name()) && !maildir.IsCompiledSieve(e.Name()) {
-			changed = m.reportChanged(filepath.Join(dir, e.Name()), why) || changed
+			m.reportChanged(filepath.Join(dir, e.Name()), why)
 		}
 	}
-	return changed
 }
 
 // reportChangedMail names the first folder or message that has changed.
 func (m *merger) reportChangedMail(top, why string) {
 	err := filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
-		isMail := err == nil && (maildir.IsMessagePart(e.Name()) || maildir.IsMessagePath(path) || maildir.IsDboxFile(path) || e.Name() == maildir.IndexLogFile)
-		if isMail && m.reportChanged(path, why) {
+		holdsMail := maildir.IsMessagePath(path) || maildir.IsDboxFile(path) || filepath.Base(path) == maildir.IndexLogFile
+		if counts := path == top || err == nil && (e.IsDir() || holdsMail); counts && m.reportChanged(path, why) {
 			return filepath.SkipAll
 		} else if onmount.IsMissing(err) {
 			return nil
@@ -220,14 +218,22 @@ func (m *merger) reportChangedMail(top, why string) {
 }
 
 // reportChanged names a file that the rollback cannot revert, unless its ctime shows that there is no need.
+// For a missing file, the nearest directory above it must show that.
 func (m *merger) reportChanged(path, why string) (changed bool) {
+	finding := "it has changed"
 	a, err := onmount.Lstat(path)
+	if a.IsDir() {
+		finding = "files in it were added or deleted"
+	}
+	for dir := path; onmount.IsMissing(err) && dir != filepath.Dir(dir); {
+		finding, dir = "it may have been deleted", filepath.Dir(dir)
+		a, err = onmount.Lstat(dir)
+	}
 	switch {
-	case onmount.IsMissing(err):
 	case err != nil:
 		m.report.fail(path, err)
 	case a.Ctime > m.r.result.AsOf.UnixNano():
-		m.report.change(snapshot.Change{Action: snapshot.Unverified, Path: path, Error: "it has changed, and was not reverted, because " + why})
+		m.report.change(snapshot.Change{Action: snapshot.Unverified, Path: path, Error: finding + "; that was not reverted, because " + why})
 		return true
 	}
 	return false

@@ -135,7 +135,7 @@ func (d *dboxMerge) findNewer(ctx context.Context, folders string, added int, is
 		d.report.fail(d.box.Path, fmt.Errorf("of its %d newer messages that were deleted, Dovecot finds %d", added, len(newer)))
 	}
 	for _, m := range newer {
-		d.report.change(snapshot.Change{Action: snapshot.Kept, Path: d.pathOf(m.Folder)})
+		d.report.change(snapshot.Change{Action: snapshot.Kept, Path: d.pathOf(m.Folder), GUID: m.GUID, Returned: true})
 	}
 	return newer, nil
 }

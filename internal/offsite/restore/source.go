@@ -104,7 +104,7 @@ func (r *driver) warnOfNewer(ctx context.Context, backups *ship.Backups, b *ship
 		return
 	}
 	switch i := slices.IndexFunc(times, b.Time.Equal); {
-	case i == len(times)-1:
+	case i == len(times)-1, r.opt.Merge != nil && (r.opt.Merge.Repeats || times[i+1].Equal(r.opt.Merge.OwnBackup)):
 	case r.opt.Merge != nil:
 		if next := times[i+1]; !b.Time.Equal(r.opt.At) && next.Sub(r.opt.At) < time.Minute {
 			r.opt.Log.Warn("the next backup is less than a minute after --at; to use it, give its exact time", "next", next.Format(time.RFC3339Nano))

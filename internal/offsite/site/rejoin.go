@@ -104,7 +104,7 @@ func Rejoin(ctx context.Context, opt RejoinOptions) (_ *rescue.Report, err error
 			req.Site.Seeded, req.Site.Handover = false, objstore.HandoverForked
 		}
 		cm := s.Map
-		req.Settings = &monapi.SiteSettings{Pools: cm.Pools, Rules: cm.Rules, Trash: cm.Trash, Tier: cm.Tier, Compression: cm.Compression, Holds: current.Map().Holds}
+		req.Settings = &monapi.SiteSettings{Pools: cm.Pools, Rules: cm.Rules, Trash: cm.Trash, Tier: cm.Tier, Compression: cm.Compression, Holds: current.Map().Holds, TrashHistory: cm.TrashHistory}
 		req.Settings.HashedHomes = current.Map().HashedHomes
 		return nil
 	})
