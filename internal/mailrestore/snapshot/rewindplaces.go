@@ -86,12 +86,12 @@ func (c *Comparison) ReportFullKeywords(ctx context.Context) error {
 	}
 	for _, path := range slices.Sorted(maps.Keys(folders)) {
 		names, err := mailmerge.ReadKeywords(ctx, c.mount.Store, path)
-		if earlier := folders[path].Keywords; err == nil && slices.Contains(names[:], "") && len(earlier) > 0 {
+		if earlier := folders[path].Keywords; err == nil && !names.IsFull() && len(earlier) > 0 {
 			names, err = earlier[0].Offer().Keywords(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("read the keywords of %q: %w", path, err)
-		} else if !slices.Contains(names[:], "") {
+		} else if names.IsFull() {
 			const reason = "it has 26 keywords or more, and those after the first 26 were not reverted; --without-flags accepts that"
 			c.tree.snapshot.Rewind.Report(Change{Action: Unverified, Path: path, Error: reason})
 		}
