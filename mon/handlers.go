@@ -87,6 +87,7 @@ var handlers = []handler{
 	editMap(monapi.CompressionOff, setCompression(objstore.CompressionOff)),
 	handle(monapi.UpgradeStatus, upgradeStatus),
 	handle(monapi.UpgradeEnable, enableUpgrade),
+	handle(monapi.AllowConversion, query(allowConversion)),
 	editMap(monapi.HashedHomesEnable, enableHashedHomes),
 
 	handle(monapi.OSDOKToStop, (*Monitor).cmdOKToStop),

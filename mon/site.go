@@ -11,6 +11,7 @@ import (
 
 	"pillarbox/mon/internal/access"
 	"pillarbox/mon/internal/db"
+	"pillarbox/mon/internal/migration"
 	"pillarbox/mon/monapi"
 	"pillarbox/objstore"
 )
@@ -74,6 +75,9 @@ func applySite(cm *objstore.Map, req monapi.SiteChange, now time.Time) error {
 	}
 	cm.Ratios = cmp.Or(cm.Ratios, req.Ratios)
 	cm.Holds, cm.HashedHomes, cm.TrashHistory = s.Holds, s.HashedHomes, s.TrashHistory
+	if s.Format > objstore.MigratedFormat {
+		migration.Raise(cm, s.Format)
+	}
 	cm.Pools, cm.Rules, cm.Trash, cm.Tier, cm.Compression = s.Pools, s.Rules, s.Trash, append(objstore.TierRules{}, s.Tier...), s.Compression
 	if err := cm.Validate(); err != nil {
 		return err

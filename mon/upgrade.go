@@ -3,6 +3,7 @@ package mon
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -94,6 +95,29 @@ func enableUpgrade(m *Monitor, ctx context.Context, _ monapi.None) (monapi.Chang
 	return migrate(ctx, m, func(cm *objstore.Map) error { return migrateMap(ctx, m, cm) })
 }
 
+// firstMixedVersion is the first that reads objstore.MixedFormat.
+const firstMixedVersion = "0.8.0-dev"
+
+// allowConversion raises the map to objstore.MixedFormat, unless a program runs that would refuse it.
+func allowConversion(m *Monitor, ctx context.Context) (none monapi.None, _ error) {
+	if cm, err := m.Map(ctx); err != nil || cm.Format >= objstore.MixedFormat {
+		return none, err
+	}
+	_, err := m.Update(ctx, func(cm *objstore.Map) error {
+		p, err := runningPrograms(ctx, m)
+		if err != nil {
+			return err
+		}
+		if older := slices.Concat(p.Before(firstMixedVersion)); len(older) > 0 {
+			return fmt.Errorf("existing accounts get no key while programs before release 0.8 run: %s; upgrade them: %w",
+				strings.Join(older, ", "), objstore.NotPermitted)
+		}
+		migration.Raise(cm, objstore.MixedFormat)
+		return nil
+	})
+	return none, err
+}
+
 // keepMigrated migrates a cluster as soon as it can, also after the monitors have taken an older
 // map from the OSDs. It first gives running programs the time to connect.
 func keepMigrated(ctx context.Context, m *Monitor) {
@@ -120,7 +144,7 @@ func upgradeStatus(m *Monitor, ctx context.Context, _ monapi.None) (monapi.Upgra
 		return monapi.Upgrade{}, err
 	}
 	p, err := runningPrograms(ctx, m)
-	st := monapi.Upgrade{Enabled: !migration.Due(cm), Format: objstore.MapFormat, Monitors: map[string]string{}}
+	st := monapi.Upgrade{Enabled: !migration.Due(cm), Format: max(cm.Format, objstore.MigratedFormat), Monitors: map[string]string{}}
 	st.Daemons, st.Clients = p.Obstacles()
 	for name, running := range p.Monitors {
 		st.Monitors[name] = running.Version

@@ -47,7 +47,7 @@ func unmigrate(t *testing.T, m *Monitor) *objstore.Map {
 
 func wantMigrated(t *testing.T, m *Monitor, epoch uint64) {
 	t.Helper()
-	if cm := mapOf(t, m); cm.Format != objstore.MapFormat || cm.DaemonFormat != objstore.MapFormat || cm.Epoch != epoch {
+	if cm := mapOf(t, m); cm.Format != objstore.MigratedFormat || cm.DaemonFormat != objstore.MigratedFormat || cm.Epoch != epoch {
 		t.Fatalf("formats %d and %d in epoch %d, want the newest in epoch %d", cm.Format, cm.DaemonFormat, cm.Epoch, epoch)
 	}
 }

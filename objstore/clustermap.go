@@ -12,7 +12,7 @@ import (
 )
 
 // MapFormat is the newest format of the cluster map, and so of the store, that
-// this code reads. The monitors migrate a map of an earlier format to it.
+// this code reads. The monitors migrate a map of an earlier format to MigratedFormat.
 const (
 	FirstMapFormat = 1
 	PoolsMapFormat = 2  // several data pools, and rules
@@ -27,7 +27,11 @@ const (
 	SiteFormat     = 11 // a standby, or a restore into a cluster
 	HistoryFormat  = 12 // only for Map.DaemonFormat: salts, commit records and bookmarks
 	LossesFormat   = 13 // as Map.DaemonFormat, lost groups and search indexes; as Map.Format, nested rules and hashed homes
-	MapFormat      = LossesFormat
+	MixedFormat    = 14 // a volume with a key may have unencrypted extents
+	MapFormat      = MixedFormat
+
+	// MigratedFormat is the lowest format that this code writes. A store gets a later one when it needs it.
+	MigratedFormat = LossesFormat
 )
 
 // PoolKind says what a pool holds.

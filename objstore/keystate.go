@@ -17,6 +17,8 @@ type KeyState struct {
 
 	// Plaintext is set by the mounts and gateways that encrypt existing accounts.
 	Plaintext *Plaintext `json:"plaintext,omitempty"`
+	// Postponed means that the mount will turn encryption on, once the other hosts have the key.
+	Postponed bool `json:"postponed,omitempty"`
 	// ReadsMixed tells the monitors that the process can read an account during its conversion. Release 0.7 cannot.
 	ReadsMixed bool `json:"reads_mixed,omitempty"`
 }
@@ -24,6 +26,14 @@ type KeyState struct {
 // Copied reports whether the process knows of a checked copy of a key.
 func (k KeyState) Copied(id string) bool {
 	return k.Active != "" && slices.Contains(k.File, id) && !slices.Contains(k.Uncopied, id)
+}
+
+// Next returns the key that new accounts would get. It is empty for a process without a key file in a store without encryption.
+func (k KeyState) Next() string {
+	if k.Active != "" || len(k.File) == 0 {
+		return k.Active
+	}
+	return k.File[0]
 }
 
 // Lacks describes the keys that the process needs and does not have, after a subject such as "the mount".

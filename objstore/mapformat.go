@@ -3,7 +3,7 @@ package objstore
 import "slices"
 
 // NeededFormat returns the oldest format that can describe the map. Only a map that has not been
-// migrated has a format below MapFormat.
+// migrated has a format below MigratedFormat.
 func (m *Map) NeededFormat() int {
 	dataPools := 0
 	for _, p := range m.Pools {

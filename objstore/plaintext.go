@@ -91,4 +91,6 @@ func (p Plaintext) Accounts() int { return p.Keyless + p.Converting + p.Held + p
 type KeyAssignment struct {
 	Skip  []string `json:"skip,omitempty"`  // the names of clients that need not be able to serve them
 	Retry bool     `json:"retry,omitempty"` // repeat failed conversions now
+	// Check changes nothing, and fails if a new encryption rule would lock a host out.
+	Check bool `json:"check,omitempty"`
 }

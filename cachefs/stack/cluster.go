@@ -103,7 +103,7 @@ func (c *Cluster) RenewalFailure() string {
 
 // Backend returns the cluster as the backend of one Stack.
 func (c *Cluster) Backend() Backend {
-	return Backend{Map: c.Map, Session: c.session, OSDs: c.Conns, Follow: c.Follow, cluster: c}
+	return Backend{Map: c.Map, Session: c.session, OSDs: c.Conns, Follow: c.Follow, Monitors: c.Member.Mons.Command, cluster: c}
 }
 
 // Close disconnects. Close a Stack that uses the cluster first.

@@ -2,6 +2,7 @@ package stack
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -19,16 +20,33 @@ const (
 	keyReportTime = 2 * time.Second
 )
 
-// Encrypt turns encryption on for the store. If it was off, the existing accounts get their keys,
-// unless a host is not ready for that. Health then names the host.
+// errUnreadyHosts means that encryption would lock a host out of accounts.
+var errUnreadyHosts = errors.New("not every host could serve encrypted accounts")
+
+// Encrypt turns encryption on for the store, and gives keys to the existing accounts. While another
+// host lacks the key, it leaves that to StartKeyChecks, and health names the host.
 func (s *Stack) Encrypt(ctx context.Context) error {
 	wasOn, err := s.Store.Encrypts(ctx, objstore.VolumeRoot(objstore.RootVolume))
-	if err != nil || wasOn {
+	if err != nil {
+		return err
+	}
+	if wasOn {
+		s.postponed.Store(false)
+		return nil
+	}
+	if err := s.requireKeyHolders(ctx, nil); errors.Is(err, errUnreadyHosts) {
+		if !s.postponed.Swap(true) {
+			s.log.Warn("encryption begins once every host has the key", "err", err)
+		}
+		_, err = s.CheckKeys(ctx)
+		return err
+	} else if err != nil {
 		return err
 	}
 	if err := s.Store.Encrypt(ctx); err != nil {
 		return err
 	}
+	s.postponed.Store(false)
 	ctx, cancel := context.WithTimeout(ctx, firstKeysTime)
 	defer cancel()
 	if _, err := s.AssignKeys(ctx, objstore.KeyAssignment{}); err != nil {
@@ -39,6 +57,9 @@ func (s *Stack) Encrypt(ctx context.Context) error {
 
 // AssignKeys gives a key to each account that an encryption rule covers, and returns what remains.
 func (s *Stack) AssignKeys(ctx context.Context, opt objstore.KeyAssignment) (objstore.Plaintext, error) {
+	if opt.Check {
+		return objstore.Plaintext{}, s.requireKeyHolders(ctx, opt.Skip)
+	}
 	state, err := s.CheckKeys(ctx)
 	if err != nil {
 		return objstore.Plaintext{}, err
@@ -67,22 +88,44 @@ func (s *Stack) StartEncrypting(ctx context.Context) (stop func()) {
 
 func (s *Stack) restricted() bool { return s.cluster != nil && s.cluster.Member.Restricted() }
 
-// requireReadyHosts fails if a key for an existing account would lock a host out of it.
-func (s *Stack) requireReadyHosts(ctx context.Context, master string, skip []string) error {
+// requireKeyHolders fails if a new encryption rule would lock a host out of new accounts. It changes nothing in the store.
+func (s *Stack) requireKeyHolders(ctx context.Context, skip []string) error {
+	if !s.Store.HasKeys() {
+		return fmt.Errorf("this mount has no key file (--key-file): %w", objstore.NoKey)
+	}
+	state, err := s.CheckKeys(ctx)
+	if err != nil {
+		return err
+	}
+	return s.awaitHosts(ctx, func(all []monapi.ClientInfo) []string { return monapi.LackingKey(all, state.Next(), skip) })
+}
+
+// prepareConversion fails if a key for an existing account would lock a running program out of it.
+// Otherwise it makes the programs of earlier releases refuse the store.
+func (s *Stack) prepareConversion(ctx context.Context, master string, skip []string) error {
+	err := s.awaitHosts(ctx, func(all []monapi.ClientInfo) []string { return monapi.UnreadyForEncryption(all, master, skip) })
+	if err != nil {
+		return err
+	}
+	return monapi.AllowConversion.Send(ctx, s.monitors, monapi.None{})
+}
+
+// awaitHosts fails with errUnreadyHosts unless unready soon describes none of a cluster's key holders.
+func (s *Stack) awaitHosts(ctx context.Context, unready func([]monapi.ClientInfo) []string) error {
 	if s.cluster == nil {
 		return nil
 	}
 	for end := time.Now().Add(keyReportTime); ; {
-		clients, err := monapi.KeyHolders.Call(ctx, s.cluster.Member.Mons.Command, monapi.None{})
+		clients, err := monapi.KeyHolders.Call(ctx, s.monitors, monapi.None{})
 		if err != nil {
 			return fmt.Errorf("list the keys of the mail hosts: %w", err)
 		}
-		unready := monapi.UnreadyForEncryption(clients, master, skip)
-		if len(unready) == 0 {
+		lines := unready(clients)
+		if len(lines) == 0 {
 			return nil
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("%s; the existing accounts get their keys as soon as that is fixed, or with 'pillarbox key encrypt --skip-client NAME'", strings.Join(unready, "; "))
+			return fmt.Errorf("%w: %s; correct that, or use 'pillarbox key encrypt --skip-client NAME'", errUnreadyHosts, strings.Join(lines, "; "))
 		}
 		if err := wait.Sleep(ctx, keyReportTime/4); err != nil {
 			return err

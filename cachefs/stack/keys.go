@@ -26,6 +26,7 @@ func (s *Stack) CheckKeys(ctx context.Context) (objstore.KeyState, error) {
 }
 
 func (s *Stack) withPlaintext(ctx context.Context, state objstore.KeyState) objstore.KeyState {
+	state.Postponed = s.postponed.Load()
 	if state.Active != "" {
 		state.Plaintext = s.encrypter.Remaining(ctx)
 	}
@@ -47,7 +48,7 @@ func (s *Stack) KeyState(ctx context.Context) (objstore.KeyState, error) {
 }
 
 // StartKeyChecks repeats CheckKeys in the background, so that health and 'key rewrap' know
-// the keys of this process. Call stop before Commit, Suspend or Close. It may be started again.
+// the keys of this process. It also repeats a postponed Encrypt. Call stop before Commit, Suspend or Close. It may be started again.
 func (s *Stack) StartKeyChecks(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -56,11 +57,15 @@ func (s *Stack) StartKeyChecks(ctx context.Context) (stop func()) {
 		var counted objstore.Plaintext
 		for again := true; again; again = wait.Sleep(ctx, keyFileInterval) == nil {
 			interval, now := keyStoreInterval, s.encrypter.Counted()
-			if now != counted {
+			postponed := s.postponed.Load()
+			if now != counted || postponed {
 				interval = progressInterval
 			}
 			if _, current := s.keys.Last(); current && (!s.Store.HasKeys() || time.Since(checked) < interval) {
 				continue
+			}
+			if postponed {
+				_ = s.Encrypt(ctx) // health shows it until it succeeds
 			}
 			if _, err := s.CheckKeys(ctx); err == nil { // health reports an outage
 				checked, counted = time.Now(), now

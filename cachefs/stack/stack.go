@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"math"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"pillarbox/cachefs"
@@ -40,6 +41,9 @@ type Backend struct {
 	// nil, Open uses Options.Pools.
 	Pools   poolconf.Opener
 	Metrics *layer.Metrics
+
+	// Monitors may be nil for a Stack that encrypts no existing accounts.
+	Monitors monapi.Sender
 
 	cluster *Cluster // guards the deletions in Options.Pools
 }
@@ -85,6 +89,8 @@ type Stack struct {
 	tier      *tier.Worker
 	keys      *seal.KeyWatch
 	encrypter *tier.Encrypter
+	postponed atomic.Bool // see Encrypt
+	monitors  monapi.Sender
 	log       *slog.Logger
 }
 
@@ -125,7 +131,7 @@ func Open(ctx context.Context, b Backend, opt Options) (_ *Stack, err error) {
 	if opt.Log == nil {
 		opt.Log = slog.Default()
 	}
-	s := &Stack{OpenPool: b.Pools, Pools: b.Metrics, log: opt.Log}
+	s := &Stack{OpenPool: b.Pools, Pools: b.Metrics, monitors: b.Monitors, log: opt.Log}
 	if b.Pools == nil {
 		s.Pools = layer.NewMetrics()
 		s.OpenPool = opt.Pools.Opener(b.Map.FSID, s.Pools)
@@ -153,7 +159,7 @@ func Open(ctx context.Context, b Backend, opt Options) (_ *Stack, err error) {
 		return nil, err
 	}
 	s.tier = s.newTierWorker(b, opt)
-	s.encrypter = tier.NewEncrypter(s.newTierWorker(b, opt), s.requireReadyHosts)
+	s.encrypter = tier.NewEncrypter(s.newTierWorker(b, opt), s.prepareConversion)
 	s.Store.OnMove(s.encrypter.Wake)
 	if b.Follow != nil && !opt.MetadataOnly {
 		s.FS.SetKernel(cachefs.NoKernel{}) // a mount replaces it

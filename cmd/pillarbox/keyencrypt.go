@@ -17,8 +17,8 @@ import (
 func keyEncryptCommand() *cli.Command {
 	return &cli.Command{
 		Name: "encrypt", Usage: "encrypt the accounts under a directory", ArgsUsage: "DIRECTORY",
-		Description: "Existing accounts get a key at once, and their earlier mail is converted in the background. They get none " +
-			"while a mount or gateway lacks the key file. The command then names it, and exits with 1.",
+		Description: "Existing accounts get a key at once, and their earlier mail is converted in the background. While " +
+			"a mount or gateway lacks the key file, the command names it, changes nothing, and exits with 1.",
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "off", Usage: "exempt the directory instead; accounts that have a key keep it"},
 			&cli.StringSliceFlag{Name: "skip-client", Usage: "continue although the clients with this `NAME` in 'client ls' cannot serve encrypted accounts; may be repeated"},
@@ -34,11 +34,21 @@ func keyEncrypt(c *cli.Context, args []string) error {
 		Encrypt   bool               `json:"encrypt"`
 		Remaining objstore.Plaintext `json:"remaining"` // in the whole store
 	}{Directory: args[0], Encrypt: !c.Bool("off")}
+	store, skip := admin.Selector{Path: args[0], Log: errorLog(c)}, c.StringSlice("skip-client")
+	if result.Encrypt {
+		err := admin.With(c.Context, store, func(s *admin.Store) error {
+			_, err := s.AssignKeys(c.Context, objstore.KeyAssignment{Skip: skip, Check: true})
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+	}
 	if err := accountkeys.SetEncryption(args[0], result.Encrypt); err != nil {
 		return err
 	}
-	err := admin.With(c.Context, admin.Selector{Path: args[0], Log: errorLog(c)}, func(s *admin.Store) (err error) {
-		result.Remaining, err = s.AssignKeys(c.Context, objstore.KeyAssignment{Skip: c.StringSlice("skip-client")})
+	err := admin.With(c.Context, store, func(s *admin.Store) (err error) {
+		result.Remaining, err = s.AssignKeys(c.Context, objstore.KeyAssignment{Skip: skip})
 		_, _ = s.RefreshKeys(c.Context) // or else health has the result within a minute
 		return err
 	})

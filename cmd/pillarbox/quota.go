@@ -172,6 +172,8 @@ func encryptionOf(e quota.Entry) string {
 	switch {
 	case e.Encrypted == nil:
 		return "-"
+	case e.Converting:
+		return "converting"
 	case *e.Encrypted:
 		return "yes"
 	}

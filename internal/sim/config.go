@@ -19,6 +19,8 @@ type config struct {
 	Coding         objstore.Coding // zero for replication
 	Trash, TierAge time.Duration   // zero for off
 
+	EncryptAfter time.Duration // when encryption is turned on during the faults; zero for never
+
 	Latency, Timeout, Idle, OutAfter, SyncDelay time.Duration
 
 	Limits simhook.Limits
@@ -74,6 +76,8 @@ func drawConfig(seed uint64) config {
 		c.StallsOnly, c.Timeout, c.StandbyOSDs = true, 30*time.Second, 0
 	case seed%uidListEvery == 0:
 		c.planUIDList(stream(seed, "plan"))
+	case !c.Encrypt:
+		c.EncryptAfter = pick[time.Duration](stream(seed, "conversion"), 0, 0, 2, 10, 30) * time.Second
 	}
 	return c
 }
@@ -122,7 +126,7 @@ func (c config) clusterMap() *objstore.Map {
 	if c.Compress {
 		m.Compression.Mode = objstore.CompressionOn
 	}
-	m.Format, m.DaemonFormat = objstore.MapFormat, objstore.MapFormat
+	m.Format, m.DaemonFormat = objstore.MigratedFormat, objstore.MigratedFormat
 	return m
 }
 

@@ -38,7 +38,7 @@ func (h *host) start() {
 		opt.Cache.Dir, opt.Cache.Size = s.mkdir(name+".cache"), 64<<20
 	}
 	p := s.startProcess(name, opt)
-	p.stopTiering = p.stack.Load().StartTiering(p.ctx)
+	p.stopJobs = p.startJobs(p.stack.Load())
 	h.proc.Store(p)
 	if s.cfg.UIDList {
 		h.startDovecot(p)

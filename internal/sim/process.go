@@ -30,9 +30,9 @@ type process struct {
 	ctx    context.Context // ends when it is killed
 	cancel context.CancelFunc
 
-	serving     simsync.RWMutex // shared by system calls; exclusive during a reload
-	stack       atomic.Pointer[stack.Stack]
-	stopTiering func()
+	serving  simsync.RWMutex // shared by system calls; exclusive during a reload
+	stack    atomic.Pointer[stack.Stack]
+	stopJobs func()
 
 	mu    sync.Mutex
 	files map[*file]struct{}
@@ -40,7 +40,7 @@ type process struct {
 
 // startProcess waits until the cluster lets a new mount start.
 func (s *simulation) startProcess(name string, opt stack.Options) *process {
-	p := &process{sim: s, name: name, dir: s.enroll(pki.Client, name), opt: opt, files: map[*file]struct{}{}, stopTiering: func() {}}
+	p := &process{sim: s, name: name, dir: s.enroll(pki.Client, name), opt: opt, files: map[*file]struct{}{}, stopJobs: func() {}}
 	p.opt.KeyFile, p.opt.Pools, p.opt.Log = s.keyFile(), s.pools, s.trace.logger(name)
 	p.ctx, p.cancel = context.WithCancel(s.ctx)
 	p.stack.Store(p.connect(nil))
@@ -75,7 +75,7 @@ func (p *process) kill(powerLoss bool) {
 func (p *process) close() error {
 	p.serving.Lock()
 	defer p.serving.Unlock()
-	p.stopTiering()
+	p.stopJobs()
 	if st := p.stack.Swap(nil); st != nil {
 		return st.Close()
 	}
@@ -121,10 +121,10 @@ func (p *process) reload(gap time.Duration) error {
 	if old == nil {
 		return errKilled
 	}
-	p.stopTiering()
+	p.stopJobs()
 	if err := old.Commit(p.ctx); err != nil {
 		p.sim.trace.add(faultEvent, "%s refuses the reload: %v", p.name, err)
-		p.stopTiering = old.StartTiering(p.ctx)
+		p.stopJobs = p.startJobs(old)
 		return nil
 	}
 	p.stack.Store(nil)
@@ -147,7 +147,7 @@ func (p *process) reload(gap time.Duration) error {
 	next.FS.Resume(state.Files)
 	next.Client.Reclaim()
 	p.stack.Store(next)
-	p.stopTiering = next.StartTiering(p.ctx)
+	p.stopJobs = p.startJobs(next)
 	p.sim.trace.count("completed reloads")
 	return nil
 }

@@ -117,6 +117,7 @@ func (s *simulation) run() {
 func (s *simulation) runFaults() {
 	s.startHosts()
 	finishStandby, finishShipping := s.startStandby(), s.startShipping()
+	finishConversion := s.startConversion()
 	s.phase("inject faults")
 	if s.cfg.StallsOnly {
 		s.injectStalls()
@@ -124,6 +125,7 @@ func (s *simulation) runFaults() {
 		s.injectFaults()
 	}
 	s.phase("all faults are healed")
+	finishConversion()
 	finishStandby()
 	s.checkBackup()
 	finishShipping()

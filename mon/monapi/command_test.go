@@ -102,6 +102,7 @@ var released = []sample{
 	pin(BackupReport, "backup report 2026-01-02T03:04:05.5Z 2s 1"),
 	pin(UpgradeStatus, "upgrade status"),
 	pin(UpgradeEnable, "upgrade enable"),
+	pin(AllowConversion, "upgrade conversion"),
 	pin(ShipEnd, "ship report end 01:meta/x"),
 	pin(ShipForked, "ship report forked"),
 	pin(ShipAhead, "ship report ahead"),

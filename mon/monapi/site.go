@@ -41,6 +41,7 @@ type SiteSettings struct {
 
 	HashedHomes  bool                  `json:"hashed_homes,omitempty"`
 	TrashHistory objstore.TrashHistory `json:"trash_history,omitzero"`
+	Format       int                   `json:"format,omitempty"` // of the map that the mail comes from
 }
 
 // SiteProgress is a report of 'pillarbox replicate'.

@@ -36,6 +36,8 @@ type Entry struct {
 	Dir
 	Usage
 	Encrypted *bool `json:"encrypted,omitempty"` // set only by Largest
+	// Converting means that the account has a key, but is not Encrypted yet.
+	Converting bool `json:"converting,omitempty"`
 }
 
 // Report lists the largest accounts.
@@ -96,9 +98,13 @@ func markEncrypted(ctx context.Context, s Store, accounts []Entry) error {
 	for i := range accounts {
 		a := &accounts[i]
 		tasks.Go(func() error {
-			switch _, err := s.GetXattr(ctx, a.Ino, objstore.KeyAttr); {
-			case err == nil || errors.Is(err, objstore.NoAttr):
-				a.Encrypted = new(err == nil)
+			hasKey, err := hasAttr(ctx, s, a.Ino, objstore.KeyAttr)
+			if hasKey {
+				a.Converting, err = hasAttr(ctx, s, a.Ino, objstore.PlaintextAttr)
+			}
+			switch {
+			case err == nil:
+				a.Encrypted = new(hasKey && !a.Converting)
 			case !objstore.Gone(err):
 				return fmt.Errorf("check whether %s is encrypted: %w", a.Path, err)
 			}
@@ -106,6 +112,14 @@ func markEncrypted(ctx context.Context, s Store, accounts []Entry) error {
 		})
 	}
 	return tasks.Wait()
+}
+
+func hasAttr(ctx context.Context, s Store, ino objstore.Ino, name string) (bool, error) {
+	_, err := s.GetXattr(ctx, ino, name)
+	if errors.Is(err, objstore.NoAttr) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // List returns the accounts and domains at or below top that have a quota, by path.

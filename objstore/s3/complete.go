@@ -83,6 +83,7 @@ func (q *request) completeUpload() error {
 }
 
 func (q *request) completed(v *objects.Version) error {
+	q.storedEncryptionHeader(v.Attr)
 	q.madeHeader(v)
 	if s := expiration(q.b.Bucket, v); s != "" {
 		q.w.Header().Set("X-Amz-Expiration", s)

@@ -111,6 +111,7 @@ func (q *request) copyObject() error {
 	if src.Versioned() {
 		q.w.Header().Set("X-Amz-Copy-Source-Version-Id", v.ID())
 	}
+	q.storedEncryptionHeader(made.Attr)
 	q.madeHeader(made)
 	x := copyXML{XMLName: xml.Name{Local: "CopyObjectResult"}, Xmlns: xmlns, ETag: `"` + made.ETag + `"`, LastModified: made.Modified().Format(objects.XMLTime)}
 	x.setSum(made.Sum)

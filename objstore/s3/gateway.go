@@ -48,6 +48,8 @@ type Options struct {
 	// VolumeUsage returns a volume's counters, from which the Swift API estimates
 	// the size of a large container; may be nil.
 	VolumeUsage func(ctx context.Context, vol objstore.VolumeID) (files, bytes uint64, err error)
+	// Extents saves a request for each read of an encrypted object; may be nil.
+	Extents ExtentReader
 }
 
 // Gateway is an http.Handler that speaks S3.

@@ -84,7 +84,7 @@ func (q *request) objectHeaders(v *objects.Version, etag string, sum *objects.Ch
 		h.Set("X-Amz-Tagging-Count", strconv.Itoa(n))
 	}
 	q.versionHeader(v)
-	q.encryptionHeader(v.Attr.Ino)
+	q.storedEncryptionHeader(v.Attr)
 	if v.Mode != "" {
 		h.Set("X-Amz-Object-Lock-Mode", v.Mode)
 		h.Set("X-Amz-Object-Lock-Retain-Until-Date", v.Until.UTC().Format(objects.XMLTime))

@@ -34,6 +34,7 @@ func (q *request) putObject() error {
 func (q *request) putHeaders(v *objects.Version) {
 	h := q.w.Header()
 	h.Set("ETag", `"`+v.ETag+`"`)
+	q.encryptionHeader(v.Attr.Ino)
 	q.madeHeader(v)
 	if v.Sum != nil {
 		h.Set(sumHeader(v.Sum.Algorithm), v.Sum.Value)
@@ -53,7 +54,6 @@ func (q *request) versionHeader(v *objects.Version) {
 
 // madeHeader tells the version of an object just made.
 func (q *request) madeHeader(v *objects.Version) {
-	q.encryptionHeader(v.Attr.Ino)
 	if q.b.Rec.Versioning == "Enabled" {
 		q.w.Header().Set("X-Amz-Version-Id", v.ID())
 	}

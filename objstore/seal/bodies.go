@@ -42,11 +42,23 @@ func (b *PlainBodies) Get(id objstore.ChunkID, off uint32, p []byte) bool {
 // Put implements cachefs.Bodies. It skips all chunks of encrypted volumes, including
 // those that are not converted yet.
 func (b *PlainBodies) Put(id objstore.ChunkID, data []byte) {
-	b.s.mu.Lock()
-	v := b.s.vols[id.Ino.Volume()]
-	b.s.mu.Unlock()
-	if v != nil && v.key == nil && !id.Sealed() {
+	if !id.Sealed() && b.s.knownKeyless(id.Ino.Volume()) {
 		b.next.Put(id, data)
+	}
+}
+
+// knownKeyless sends no request, because Put must not block. It relies on prepareCaching, or on a write.
+func (s *Store) knownKeyless(vol objstore.VolumeID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v := s.vols[vol]
+	return v != nil && v.key == nil
+}
+
+// prepareCaching precedes the read of an unencrypted chunk, so that knownKeyless can answer afterwards.
+func (s *Store) prepareCaching(ctx context.Context, vol objstore.VolumeID) {
+	if s.near != nil {
+		_, _ = s.volume(ctx, vol) // after a failure, the chunk is only not cached
 	}
 }
 

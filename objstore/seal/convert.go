@@ -65,10 +65,34 @@ func (s *Store) OnMove(fn func()) { s.moved = fn }
 
 func (s *Store) noteMove(c objstore.Change, r objstore.Result) {
 	rename, ok := c.(objstore.Rename)
-	if !ok || s.moved == nil || rename.Volume() != objstore.RootVolume {
+	if !ok || s.moved == nil {
 		return
 	}
-	if rename.OldParent != rename.NewParent && !r.Attr.IsRegular() {
+	if changesDomain(rename) && !r.Attr.IsRegular() {
 		s.moved()
 	}
+}
+
+func changesDomain(c objstore.Rename) bool {
+	return c.Volume() == objstore.RootVolume && c.OldParent != c.NewParent
+}
+
+// checkMove keeps a host without keys from moving accounts under an encryption rule, as it cannot
+// create one there. It could not give them a key, and no other host would notice them at once.
+func (s *Store) checkMove(ctx context.Context, c objstore.Rename) error {
+	if s.HasKeys() || !changesDomain(c) {
+		return nil
+	}
+	if encrypts, err := s.Encrypts(ctx, c.NewParent); err != nil || !encrypts {
+		return err
+	}
+	if encrypted, err := s.Encrypts(ctx, c.OldParent); err != nil || encrypted {
+		return err
+	}
+	if a, err := s.Lookup(ctx, c.OldParent, c.OldName); err != nil || !a.IsDir() {
+		return err
+	}
+	err := fmt.Errorf("cannot move %q into an encrypted directory, because this host has no key file (--key-file): %w", c.OldName, objstore.NoKey)
+	s.log.Warn("refused a move", "err", err)
+	return err
 }

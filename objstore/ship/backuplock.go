@@ -59,6 +59,11 @@ func withLock(ctx context.Context, store pool.Store, writer string, fn func(*loc
 	if err := l.alone(ctx); err != nil {
 		return err
 	}
+	if err := passGate(ctx, store); errors.Is(err, objstore.NoSpace) {
+		return fmt.Errorf("%w: %w", errNoRoomForLock, err)
+	} else if err != nil {
+		return fmt.Errorf("lock the backup location: %w", err)
+	}
 	return fn(l)
 }
 

@@ -29,5 +29,5 @@ func IsRepairRequest(name string) bool { return strings.HasPrefix(name, repairPr
 
 // IsWrittenByPrune reports whether Prune may write an object, apart from deleting it.
 func IsWrittenByPrune(name string) bool {
-	return strings.HasPrefix(name, lockPrefix) || strings.HasPrefix(name, todoPrefix)
+	return strings.HasPrefix(name, lockPrefix) || strings.HasPrefix(name, todoPrefix) || strings.HasPrefix(name, gatePrefix)
 }

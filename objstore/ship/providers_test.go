@@ -3,6 +3,7 @@ package ship
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,6 +67,9 @@ func (s *overQuota) Put(ctx context.Context, name string, data []byte) error {
 }
 
 func (s *overQuota) Delete(ctx context.Context, names []string) error {
+	if !isBackupObject(names[0]) { // markers take no room
+		return s.Store.Delete(ctx, names)
+	}
 	if s.excess -= len(names); s.onDelete != nil {
 		s.onDelete()
 	}
@@ -121,19 +125,51 @@ func TestPruneOverQuota(t *testing.T) {
 func TestPruneOverQuotaYieldsToBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, bucket := withExpiredBackup(t, 3)
-		lock := func() { must(t, bucket.Store.Put(t.Context(), lockPrefix+"backup", nil)) }
-		lock()
+		must(t, bucket.Store.Put(t.Context(), lockPrefix+"backup", nil))
 		bucket.excess = 1
 		if _, err := b.open().Prune(t.Context(), time.Second, "prune"); !errors.Is(err, ErrLocked) || bucket.excess != 1 {
 			t.Fatalf("beside a running backup: %v", err)
 		}
-		time.Sleep(lockExpiry + clockTolerance)
-		bucket.onDelete = lock
-		if _, err := b.open().Prune(t.Context(), time.Second, "prune"); !errors.Is(err, ErrLocked) {
-			t.Fatalf("with a backup that begins meanwhile: %v", err)
+	})
+}
+
+// The bucket gets room while a slow deletion is under way, and a backup begins.
+func TestBackupWaitsForUnlockedPrune(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, bucket := withExpiredBackup(t, 2*unlockedBatch)
+		var backup sync.WaitGroup
+		var seen []string
+		bucket.excess = 1 << 20
+		bucket.onDelete = sync.OnceFunc(func() {
+			backup.Go(func() {
+				err := withLock(t.Context(), bucket.Store, "backup", func(*lock) error {
+					seen = b.objects(bodyPrefix)
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(unlockedTime - time.Second)
+		})
+		_, err := b.open().Prune(t.Context(), time.Second, "prune")
+		backup.Wait()
+		if left := b.objects(bodyPrefix); !errors.Is(err, ErrLocked) || len(left) != len(seen) {
+			t.Errorf("the backup has seen %d bodies, and %d remain; the prune returns %v", len(seen), len(left), err)
 		}
-		if todo, err := b.open().readTodo(t.Context()); err != nil || len(todo.repairs) != 1 {
-			t.Errorf("the next backup will not check its objects: %+v, %v", todo, err)
+		if g, err := readGate(t.Context(), bucket); err != nil || g.closed() {
+			t.Errorf("the gate after the backup: %+v, %v", g, err)
+		}
+	})
+}
+
+func TestPruneOverQuotaNeedsGate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, bucket := withExpiredBackup(t, 3)
+		must(t, bucket.Store.Delete(t.Context(), []string{gateFrame, gateOpen}))
+		bucket.excess = 1
+		if _, err := b.open().Prune(t.Context(), time.Second, "prune"); !errors.Is(err, objstore.NoSpace) || bucket.excess != 1 {
+			t.Errorf("in a location of release 0.7: %v", err)
 		}
 	})
 }

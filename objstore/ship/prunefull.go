@@ -13,9 +13,8 @@ import (
 )
 
 // Ceph, MinIO and Swift refuse even an empty object in a bucket that is over its quota, so a prune
-// cannot write its lock there. Nor can a backup. The prune therefore deletes small batches without a
-// lock, each right after the provider has refused the lock again, and only while the location has no
-// other lock and no new backup. Once the provider accepts the lock, an ordinary prune does the rest.
+// cannot write its lock there. It closes the location's gate instead, and deletes small batches. Once
+// the provider accepts the lock, an ordinary prune does the rest.
 
 const (
 	unlockedBatch = 100
@@ -28,6 +27,12 @@ var errNoRoomForLock = errors.New("the location is full")
 
 // pruneFull is prune for a location that has refused the lock.
 func (bs *Backups) pruneFull(ctx context.Context, retention time.Duration, writer string) (p Pruned, _ error) {
+	if err := closeGate(ctx, bs.store); err != nil {
+		return p, err
+	}
+	if err := bs.checkExcluded(ctx); err != nil {
+		return p, err
+	}
 	times, err := bs.Times(ctx)
 	if err != nil {
 		return p, err
@@ -68,7 +73,12 @@ func (bs *Backups) pruneFull(ctx context.Context, retention time.Duration, write
 
 // deleteUnlocked deletes objects that none of the backups with the given times needs.
 func (bs *Backups) deleteUnlocked(ctx context.Context, times []time.Time, names []string) error {
-	if err := bs.checkUnused(ctx, times); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, unlockedTime)
+	defer cancel()
+	if err := bs.checkExcluded(ctx); err != nil {
+		return err
+	}
+	if err := bs.checkNoNewBackup(ctx, times); err != nil {
 		return err
 	}
 	// Manifests go first, so that an interruption leaves no incomplete backup.
@@ -78,15 +88,11 @@ func (bs *Backups) deleteUnlocked(ctx context.Context, times []time.Time, names 
 			return fmt.Errorf("delete expired objects: %w", err)
 		}
 	}
-	err := bs.checkUnused(ctx, times)
-	if errors.Is(err, ErrLocked) { // it has begun with the space that this batch has freed, and may rely on the batch's rest
-		return errors.Join(fmt.Errorf("%w; it began during the prune, so run one more backup after it", err), bs.RequestRepair(ctx, nil))
-	}
-	return err
+	return nil
 }
 
-// checkUnused fails with ErrLocked if a location has a lock that may be valid, or a backup beyond the known ones.
-func (bs *Backups) checkUnused(ctx context.Context, known []time.Time) error {
+// checkExcluded fails with ErrLocked if the location has a lock that may be valid, or had one since its gate was closed.
+func (bs *Backups) checkExcluded(ctx context.Context) error {
 	var renewed time.Time
 	err := eachBelow(ctx, bs.store, lockPrefix, func(o pool.Object) {
 		if o.Modified.After(renewed) {
@@ -99,6 +105,15 @@ func (bs *Backups) checkUnused(ctx context.Context, known []time.Time) error {
 	if left := time.Until(renewed.Add(lockExpiry + clockTolerance)); left > 0 {
 		return fmt.Errorf("%w; if it has crashed, its lock expires in %v", ErrLocked, left.Round(time.Second))
 	}
+	g, err := readGate(ctx, bs.store)
+	if err == nil && !g.closed() {
+		return ErrLocked
+	}
+	return err
+}
+
+// checkNoNewBackup finds a backup after which a second prune has closed the gate again.
+func (bs *Backups) checkNoNewBackup(ctx context.Context, known []time.Time) error {
 	times, err := bs.sortedTimes(ctx)
 	if err != nil {
 		return err

@@ -181,7 +181,6 @@ func TestEncryptExistingAccountsOnCluster(t *testing.T) {
 	// A host without the key file would lose the accounts.
 	r.run("key", "encrypt", "--off", a+"/exempt.test")
 	r.wantFailure("has no key file", "key", "encrypt", a)
-	r.awaitHealthDetail(unencrypted, "no key yet", "mount client.keyless on host")
 	m.kept.verify(t, keyless)
 
 	// Host b has cached the extents, and has stored the first chunks of an open file.
@@ -243,6 +242,7 @@ func TestUpgradeEncryptsEarlierAccounts(t *testing.T) {
 	mail.add(t, a, earlierAccount, 20)
 	r.run("key", "encrypt", a)
 
+	released := r.bin
 	r.bin = harness.Binary(t)
 	for _, d := range servers {
 		r.stop(d)
@@ -250,6 +250,7 @@ func TestUpgradeEncryptsEarlierAccounts(t *testing.T) {
 	}
 	r.run("reload", "--binary", r.bin, a)
 	r.awaitHealthDetail(unencrypted, "mount client.b on host", "needs an upgrade")
+	r.wantFailure("programs before release 0.8 run", "key", "encrypt", "--skip-client", "client.b", a)
 	mail.add(t, b, "example.org/later", 3)
 	mail.verify(t, b)
 	r.run("reload", "--binary", r.bin, b)
@@ -257,7 +258,62 @@ func TestUpgradeEncryptsEarlierAccounts(t *testing.T) {
 		harness.Eventually(t, name+" is encrypted", func() bool { return r.isEncrypted(filepath.Join(b, name)) })
 	}
 	mail.verify(t, b)
+	r.run(r.with("backup", "--conf", r.admin, "--work-dir", r.path("work"), "--to", r.path("backups"))...)
 
-	r.run("reload", "--binary", harness.ReleasedBinary(t, harness.NewestRelease()), a)
+	const refusal = "has format 14"
+	r.wantFailure(refusal, "reload", "--binary", released, a)
 	mail.verify(t, a)
+	r.bin = released
+	r.wantFailure(refusal, r.with("restore", "--from", r.path("backups"), "--data", r.path("restored"))...)
+}
+
+// TestEncryptExistingAccountsOffsite converts erasure-coded mail while a standby and a log shipper follow.
+func TestEncryptExistingAccountsOffsite(t *testing.T) {
+	harness.Long(t)
+	r, far := newRestoreTest(smallCluster(t, 3)), smallCluster(t, 1)
+	r.healthy(3)
+	r.asAdmin("pool", "create", "cloud", "--type", "s3", "--config", r.path("cloud.json"))
+	r.asAdmin("pool", "create", "coded", "--type", "erasure", "--k", "2", "--m", "1", "--pgs", "8")
+	r.asAdmin("set", "shipped")
+	keys := "key-file=" + r.path("keys")
+	point, _ := r.mount("mx", keys, "pool=cloud="+r.path("cloud.json"))
+	r.must(os.Mkdir(point+"/example.org", 0o755))
+	r.run("pool", "set", point+"/example.org", "coded")
+	m := &earlierMail{erasureTest: &erasureTest{restoreTest: r, secrets: coldMail{}, kept: coldMail{}}}
+	for _, size := range []int{400, 5000, 200_000, 5 << 20} {
+		m.add(point, fmt.Sprint(earlierAccount, "/cur/", size), size)
+	}
+	wantAll := func(point string) {
+		t.Helper()
+		for name := range m.kept {
+			harness.Eventually(t, name+" is encrypted", func() bool { return r.isEncrypted(filepath.Join(point, name)) })
+		}
+		m.kept.verify(t, point)
+	}
+	shipper := r.start("ship", r.with(append([]string{"ship", "--conf", r.admin, "--data", r.path("ship")}, r.pool...)...)...)
+	far.start("replicate", "replicate", "--conf", far.admin, "--peer", r.admin, "--peer-pool", "cloud="+r.path("cloud.json"))
+	far.awaitReplicated()
+	standby, _ := far.mount("far", keys)
+	m.kept.verify(t, standby)
+
+	harness.Eventually(t, "the primary knows the standby's keys", func() bool {
+		_, err := r.try("key", "encrypt", point)
+		return err == nil
+	})
+	r.asAdmin(r.with("key", "convert")...)
+	wantAll(point)
+	if r.pooled(point + "/" + earlierAccount + "/cur/200000")["coded"] == 0 {
+		t.Error("the conversion has moved mail out of its pool")
+	}
+	far.awaitReplicated()
+	wantAll(standby)
+	if out := far.asAdmin("upgrade", "--format", "json"); !strings.Contains(strings.ReplaceAll(out, " ", ""), `"format":14`) {
+		t.Errorf("the standby's format: %s", out)
+	}
+
+	r.shippedUntil(r.path("ship"), time.Now())
+	r.stop(shipper)
+	r.run(r.with("restore", "--from", r.path("cloud.json"), "--copy", "--data", r.path("restored"))...)
+	restored, _ := r.up("restored")
+	wantAll(restored)
 }

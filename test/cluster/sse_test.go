@@ -17,9 +17,11 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"golang.org/x/sys/unix"
 
 	"pillarbox/mon/monapi"
 	"pillarbox/objstore"
+	"pillarbox/objstore/seal"
 	"pillarbox/test/harness"
 )
 
@@ -191,7 +193,9 @@ func TestServerSideEncryption(t *testing.T) {
 	keyless.wantRefusals(refused)
 	keyed.wantRefusals(refused)
 
-	c.mount("mx1", "key-file="+keys, "encrypt")
+	// The commands would wait for the gateway without a key file.
+	point, _ := c.mount("mx1", "key-file="+keys)
+	succeeds(t, unix.Setxattr(point, seal.PolicyAttr, []byte("1"), 0))
 	keyed.create("encrypted")
 	keyed.wantEncryptedBucket("encrypted")
 	for _, o := range encrypted {

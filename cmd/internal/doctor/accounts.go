@@ -91,7 +91,8 @@ func (d *domains) checkEncrypted(ctx context.Context, r *Result) {
 		return
 	}
 	plain := slices.DeleteFunc(report.Accounts, func(a quota.Entry) bool {
-		return a.Encrypted == nil || *a.Encrypted || !d.encrypting[filepath.Dir(a.Path)]
+		keyless := a.Encrypted != nil && !*a.Encrypted && !a.Converting
+		return !keyless || !d.encrypting[filepath.Dir(a.Path)]
 	})
 	if r.examined("encryption"); len(plain) > 0 {
 		r.warn("'pillarbox usage' lists them. 'pillarbox health detail' says why they have no key yet (docs/guides/encryption.md#encrypt-existing-accounts).",

@@ -93,6 +93,7 @@ func open(ctx context.Context, d *datadir.Dir, opt StoreOptions) (s *Store, err 
 		return nil, err
 	}
 	s.Command, s.latestMap = s.Local.mon.Sender(), s.Local.mon.Map
+	backend.Monitors = s.Command
 	if s.Stack, err = stack.Open(ctx, backend, opt.Stack); err != nil {
 		if damage := engine.MetadataDamage(err); damage != nil {
 			err = fault.Opening(adviseRepair(damage))

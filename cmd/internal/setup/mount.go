@@ -101,6 +101,9 @@ func (m *machine) checkMount(ctx context.Context) error {
 	if keys.Blocked {
 		return errors.New("the store is encrypted; copy its key file to this host, and add --key-file FILE")
 	}
+	if keys.Postponed {
+		m.warn("encryption is not on yet; it begins by itself once 'setup --key-file' has run on the hosts that 'pillarbox health detail' names")
+	}
 	return err
 }
 

@@ -33,7 +33,7 @@ var (
 	ReplacedLog    = job("expiring the shipped log", shippedLog)
 	ExpiredBackups = job("pruning backups", `backups/|parts/|bodies/|todo/sweep`)
 	Orphans        = job("removing orphans", body+`|meta/[0-9a-f]{8}/`)
-	Markers        = job("removing a lock or a request", `locks/|todo/|meta/(probe|rival)$`)
+	Markers        = job("removing a lock or a request", `locks/|todo/|gate/open$|meta/(probe|rival)$`)
 
 	// These two open only their own directory of a pool.
 	LostLog      = job("giving up a damaged log", ``)

@@ -55,7 +55,7 @@ func (o Options) Validate(addrFlag string) error {
 // Backend is the store that a gateway serves.
 type Backend struct {
 	FS       *cachefs.FS
-	Client   *client.Client  // for the usage of volumes; may be nil
+	Client   *client.Client  // for the usage of volumes, and extents; may be nil
 	Mount    *fusefs.Mounted // if this process also mounts FS
 	Monitors monapi.Sender
 	Log      *slog.Logger
@@ -68,6 +68,7 @@ func (b Backend) gateway(o s3.Options) *s3.Gateway {
 		return err
 	}
 	if b.Client != nil {
+		o.Extents = b.Client
 		o.VolumeUsage = func(ctx context.Context, vol objstore.VolumeID) (files, bytes uint64, err error) {
 			all, err := b.Client.Usage(ctx, []objstore.VolumeID{vol})
 			return all[vol].Used.Files, all[vol].Used.Bytes, err

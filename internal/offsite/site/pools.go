@@ -37,7 +37,7 @@ type poolPlan struct {
 
 func (plan poolPlan) settings(ctx context.Context, from, to *objstore.Map) (*monapi.SiteSettings, error) {
 	s := &monapi.SiteSettings{Rules: from.Rules, Trash: from.Trash, Holds: from.Holds, Tier: from.Tier, Compression: from.Compression, TrashHistory: from.TrashHistory}
-	s.HashedHomes = from.HashedHomes
+	s.HashedHomes, s.Format = from.HashedHomes, from.Format
 	var errs []error
 	for _, source := range from.Pools {
 		p, err := plan.pool(ctx, source, to)

@@ -15,10 +15,15 @@ import (
 )
 
 // Due reports whether a map has the formats of an earlier release.
-func Due(cm *objstore.Map) bool { return min(cm.Format, cm.DaemonFormat) < objstore.MapFormat }
+func Due(cm *objstore.Map) bool { return min(cm.Format, cm.DaemonFormat) < objstore.MigratedFormat }
 
 // Apply migrates a map. Every format only adds to the one before, so nothing else changes.
-func Apply(cm *objstore.Map) { cm.Format, cm.DaemonFormat = objstore.MapFormat, objstore.MapFormat }
+func Apply(cm *objstore.Map) { Raise(cm, objstore.MigratedFormat) }
+
+// Raise gives a map at least a format. Programs that do not know the format refuse the map.
+func Raise(cm *objstore.Map, format int) {
+	cm.Format, cm.DaemonFormat = max(cm.Format, format), max(cm.DaemonFormat, format)
+}
 
 // Version returns the stated version of a program. Without one, it tells what the newest map
 // format that the program reads implies, which may be nothing.
@@ -52,10 +57,13 @@ type Programs struct {
 }
 
 // Obstacles names the daemons and the clients that would be shut out by the migration.
-func (p Programs) Obstacles() (daemons, clients []string) {
+func (p Programs) Obstacles() (daemons, clients []string) { return p.Before(release.Oldest) }
+
+// Before names the daemons and the clients of releases before a version.
+func (p Programs) Before(oldest string) (daemons, clients []string) {
 	daemons, clients = []string{}, []string{}
 	add := func(list *[]string, name, version string) {
-		if release.TooOld(version) {
+		if release.Before(version, oldest) {
 			*list = append(*list, release.Label(name, version))
 		}
 	}

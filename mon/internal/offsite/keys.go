@@ -40,7 +40,7 @@ func (m *Service) noteKeys(ctx context.Context, st *monapi.Status) error {
 	}
 	clients = keyUsers(clients)
 	var remote []monapi.ClientInfo
-	if left, _ := mostPlaintext(clients, m.Now()); left.Keyless > 0 {
+	if left, _ := mostPlaintext(clients, m.Now()); left.Keyless > 0 || postponing(clients) != nil {
 		remote, _ = m.standbyKeyHolders(ctx) // they only add details
 	}
 	m.NotePlaintext(st, slices.Concat(clients, remote)...)

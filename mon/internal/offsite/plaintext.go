@@ -24,17 +24,34 @@ func (m *Service) NotePlaintext(st *monapi.Status, clients ...monapi.ClientInfo)
 	}
 	if left.Keyless > 0 {
 		note(left.Keyless, "no key yet, so new mail is unencrypted too")
-		detail = append(detail, monapi.UnreadyForEncryption(clients, terminal.Escape(master), nil)...)
+		unready := monapi.UnreadyForEncryption(clients, terminal.Escape(master), nil)
+		if len(unready) == 0 {
+			unready = []string{"if this lasts, upgrade the programs that 'pillarbox upgrade' lists"}
+		}
+		detail = append(detail, unready...)
 	}
 	note(left.Converting, "the earlier mail is being converted")
 	note(left.Held, "under a hold; run 'pillarbox key convert' with an admin's credentials")
 	note(left.Failed, "the conversion has failed; see the log of a mount or gateway")
-	switch {
+	switch waiting := postponing(clients); {
+	case waiting != nil:
+		lacking := monapi.LackingKey(clients, terminal.Escape(waiting.Next()), nil)
+		status.Raise(st, healthcode.MailUnencrypted, "encryption is not on yet, because a host lacks the key", append(lacking, detail...))
 	case len(detail) > 0:
 		status.Raise(st, healthcode.MailUnencrypted, plural.Count(left.Accounts(), "account has", "accounts have")+" unencrypted mail", detail)
 	case left.Unknown:
 		status.Raise(st, healthcode.MailUnencrypted, "it is not known yet whether all accounts are encrypted", []string{"the accounts are being counted"})
 	}
+}
+
+// postponing returns the keys of a mount that waits to turn encryption on, or nil.
+func postponing(clients []monapi.ClientInfo) *objstore.KeyState {
+	for _, c := range clients {
+		if c.Connected && c.Keys != nil && c.Keys.Postponed {
+			return c.Keys
+		}
+	}
+	return nil
 }
 
 // lastCountTime is how long the count of a mount that is down stays valid. The others have counted by then.
