@@ -23,15 +23,15 @@ const (
 	keyAlertSettings = db.PrefixRecord + "alert-settings"
 	keyAlertFaults   = db.PrefixRecord + "alert-faults"
 
-	// alertFaultLasts is how long the faults of a host count after its last report. It may have left.
-	alertFaultLasts   = time.Hour
-	alertFaultRefresh = 10 * time.Minute
+	// hostFaultLasts is how long the faults of a host count after its last report. It may have left.
+	hostFaultLasts   = time.Hour
+	hostFaultRefresh = 10 * time.Minute
 )
 
-// alertFaults has the routes that fail, by host.
-type alertFaults map[string]hostAlertFaults
+// hostFaults has what the hosts have reported of their alerts or their mail servers, by host.
+type hostFaults map[string]reportedFaults
 
-type hostAlertFaults struct {
+type reportedFaults struct {
 	Faults   []string  `json:"faults"`
 	Reported time.Time `json:"reported"`
 }
@@ -59,24 +59,28 @@ func reportAlerts(m *Monitor, ctx context.Context, req monapi.AlertReport) (none
 		*kept = monapi.KeptAlerts{Settings: req.Settings}
 		return changed
 	})
+	return none, errors.Join(settingsErr, recordHostFaults(ctx, m, keyAlertFaults, req.Host, req.Faults))
+}
+
+// recordHostFaults replaces the faults of one host in the record with the given key.
+func recordHostFaults(ctx context.Context, m *Monitor, key, host string, faults []string) error {
 	now := m.now()
-	faultsErr := editIfChanged(ctx, m, keyAlertFaults, func(all *alertFaults) bool {
-		old := (*all)[req.Host]
-		isFresh := len(old.Faults) == 0 || now.Sub(old.Reported).Abs() < alertFaultRefresh
-		if slices.Equal(old.Faults, req.Faults) && isFresh {
+	return editIfChanged(ctx, m, key, func(all *hostFaults) bool {
+		old := (*all)[host]
+		isFresh := len(old.Faults) == 0 || now.Sub(old.Reported).Abs() < hostFaultRefresh
+		if slices.Equal(old.Faults, faults) && isFresh {
 			return false
 		}
 		*all = all.current(now)
-		(*all)[req.Host] = hostAlertFaults{req.Faults, now}
+		(*all)[host] = reportedFaults{faults, now}
 		return true
 	})
-	return none, errors.Join(settingsErr, faultsErr)
 }
 
-func (all alertFaults) current(now time.Time) alertFaults {
-	left := alertFaults{}
+func (all hostFaults) current(now time.Time) hostFaults {
+	left := hostFaults{}
 	for host, f := range all {
-		if len(f.Faults) > 0 && now.Sub(f.Reported).Abs() < alertFaultLasts {
+		if len(f.Faults) > 0 && now.Sub(f.Reported).Abs() < hostFaultLasts {
 			left[host] = f
 		}
 	}
@@ -109,18 +113,22 @@ func resumeAlerts(m *Monitor, ctx context.Context) (none monapi.None, _ error) {
 
 // NoteAlerts raises ALERT_FAILED.
 func (m *Monitor) NoteAlerts(ctx context.Context, st *monapi.Status) {
-	all, err := db.ReadRecord[alertFaults](ctx, m.db, keyAlertFaults, clientv3.WithSerializable())
-	var detail []string
-	if err != nil {
-		detail = append(detail, "cannot read the record of alerts: "+err.Error())
-	}
-	current := cmp.Or(all, &alertFaults{}).current(m.now())
-	for _, host := range slices.Sorted(maps.Keys(current)) {
-		for _, fault := range current[host].Faults {
-			detail = append(detail, terminal.Escape(fmt.Sprintf("%s %s", host, fault)))
-		}
-	}
-	if len(detail) > 0 {
+	if detail := describeHostFaults(ctx, m, keyAlertFaults, "alerts", "%s %s"); len(detail) > 0 {
 		status.Raise(st, healthcode.AlertFailed, "alerts do not reach a destination", detail)
 	}
+}
+
+// describeHostFaults has a line for each fault in a record. The format takes the host and the fault.
+func describeHostFaults(ctx context.Context, m *Monitor, key, subject, format string) (detail []string) {
+	all, err := db.ReadRecord[hostFaults](ctx, m.db, key, clientv3.WithSerializable())
+	if err != nil {
+		detail = append(detail, fmt.Sprintf("cannot read the record of %s: %v", subject, err))
+	}
+	current := cmp.Or(all, &hostFaults{}).current(m.now())
+	for _, host := range slices.Sorted(maps.Keys(current)) {
+		for _, fault := range current[host].Faults {
+			detail = append(detail, terminal.Escape(fmt.Sprintf(format, host, fault)))
+		}
+	}
+	return detail
 }

@@ -172,6 +172,7 @@ var handlers = []handler{
 	handle(monapi.AlertsKept, query(keptAlerts)),
 	handle(monapi.AlertsRestore, restoreAlerts),
 	handle(monapi.AlertsResume, query(resumeAlerts)),
+	handle(monapi.MailServersReport, reportMailServers),
 
 	handle(monapi.GrowthGet, query(getGrowth)),
 	handle(monapi.GrowthRecord, recordGrowth),

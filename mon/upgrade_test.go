@@ -127,6 +127,27 @@ func TestMigrationWaitsForOlderPrograms(t *testing.T) {
 	must(t, err)
 }
 
+func TestConversionWaitsForLastRelease(t *testing.T) {
+	m := joinable(t)
+	o := addOSD(t, m, "192.0.2.1")
+	runOSD := func(version string) {
+		b, err := json.Marshal(monapi.Report{MapFormat: objstore.LossesFormat, Version: version, Run: o.Run})
+		must(t, err)
+		putLasting(t, m, fmt.Sprint(db.PrefixBeat, o.ID), string(b))
+	}
+	runOSD("0.7.0")
+	_, err := allowConversion(m, t.Context())
+	if !errors.Is(err, objstore.NotPermitted) || !strings.Contains(err.Error(), "osd.0 (0.7.0)") || mapOf(t, m).Format != objstore.MigratedFormat {
+		t.Fatalf("beside an OSD of release 0.7: %v", err)
+	}
+	runOSD(firstMixedVersion)
+	_, err = allowConversion(m, t.Context())
+	must(t, errors.Join(err, migrateAlone(t.Context(), m)))
+	if cm := mapOf(t, m); cm.Format != objstore.MixedFormat || cm.DaemonFormat != objstore.MixedFormat {
+		t.Errorf("the map has formats %d and %d", cm.Format, cm.DaemonFormat)
+	}
+}
+
 func TestClientOfStoppedMonitorsIsNoObstacle(t *testing.T) {
 	m := joinable(t)
 	old := unmigrate(t, m)

@@ -76,11 +76,8 @@ func inspectHost(c *cli.Context) (*doctor.Host, error) {
 	})
 }
 
-// checkMailServers is the admin.MailServerCheck of a command. Only root can read the servers' settings.
+// checkMailServers is the admin.MailServerCheck of a command.
 func checkMailServers(ctx context.Context, serves func(point string) bool) []error {
-	if os.Geteuid() != 0 {
-		return nil
-	}
 	return doctor.OutageProblems(ctx, doctor.Options{Load: func() (*settings.File, error) { return optionalSettings(hostSettingsFile) }}, serves)
 }
 

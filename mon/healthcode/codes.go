@@ -277,10 +277,10 @@ var codes = []section{
 			advice:  "The disk cache is unusable. Check its disk and permissions, and that no other mount uses it.",
 		}, {
 			code: MailServerUnsafe, severity: Warn,
-			summary: "a mail server on this host is not prepared for an outage of the store",
+			summary: "a mail server is not prepared for an outage of the store",
 			advice: "Postfix, Dovecot or Exim lacks its [outage settings or its start order](../guides/mail-servers.md), so mail " +
-				"can bounce while the mount is stopped. Run `pillarbox doctor --fix` on that host. Only root sees this code, " +
-				"and only on that host and in its alerts.",
+				"can bounce while the mount is stopped. Run `pillarbox doctor --fix` on that host. In a cluster, each host's " +
+				"`pillarbox-alerts.timer` reports it to the monitors. On a single node and on a restricted host, only root sees it there.",
 		}, {
 			code: HomeNotAccount, severity: Warn,
 			summary: "a home is not an account",
@@ -293,7 +293,7 @@ var codes = []section{
 				"Copy the current key file to its host. It needs no restart, unless it was started without `--key-file`.",
 		}, {
 			code: MailUnencrypted, severity: Warn,
-			advice: "Accounts that are older than their encryption rule still have unencrypted mail. The " +
+			advice: "Encryption waits for a host, or accounts that are older than their rule still have unencrypted mail. The " +
 				"[conversion](../guides/encryption.md#encrypt-existing-accounts) runs in the background, and then the warning ends. " +
 				"If `health detail` names a host, upgrade it or give it the key file. For accounts under a hold, run `pillarbox key convert`.",
 		}},

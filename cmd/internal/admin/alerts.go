@@ -58,7 +58,5 @@ func (s alertStore) MountChecks(ctx context.Context) (checks []monapi.HealthChec
 			checks = append(checks, st.Checks...)
 		}
 	}
-	var servers monapi.Status
-	s.addMailServerChecks(ctx, &servers)
-	return append(checks, servers.Checks...), failures
+	return checks, failures
 }
