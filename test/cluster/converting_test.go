@@ -1,10 +1,15 @@
 package cluster
 
 import (
+	"encoding/json"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"pillarbox/mon/monapi"
 	"pillarbox/test/harness"
 )
 
@@ -24,7 +29,20 @@ func TestConvertingFixture(t *testing.T) {
 	c := bareCluster(t)
 	harness.Unpack(t, convertingFixture, c.dir)
 	mail := convertingMail()
-	keyless := harness.Start(t, harness.Options{Data: c.path("node")})
+	addr := harness.FreePort(t)
+	keyless := harness.Start(t, harness.Options{Data: c.path("node"), Args: []string{"--s3", addr}})
+	var user monapi.S3Key
+	succeeds(t, json.Unmarshal([]byte(c.run("s3", "user", "create", "--format", "json", "--data", c.path("node"), "reader")), &user))
+	c.run("s3", "grant", "--data", c.path("node"), "example.org", "reader", "read")
+	wantS3Encryption := func(want types.ServerSideEncryption) {
+		t.Helper()
+		c.wantLogin(addr, user)
+		head, err := newSSEGateway(t, addr, user).HeadObject(t.Context(), &s3.HeadObjectInput{Bucket: new("example.org"), Key: new("alice/cur/large")})
+		if succeeds(t, err); head.ServerSideEncryption != want {
+			t.Errorf("S3 reports the encryption %q, want %q", head.ServerSideEncryption, want)
+		}
+	}
+	wantS3Encryption("")
 	if out := harness.Run(t, "usage", keyless.Mount); !strings.Contains(out, "converting") {
 		t.Errorf("usage during the conversion:\n%s", out)
 	}
@@ -35,7 +53,7 @@ func TestConvertingFixture(t *testing.T) {
 	}
 	keyless.Term()
 
-	n := harness.Start(t, harness.Options{Data: c.path("node"), Args: []string{"--key-file", c.path("keys")}})
+	n := harness.Start(t, harness.Options{Data: c.path("node"), Args: []string{"--s3", addr, "--key-file", c.path("keys")}})
 	mail.verify(t, n.Mount)
 	harness.Run(t, "key", "convert", n.Mount)
 	for name := range mail {
@@ -47,6 +65,7 @@ func TestConvertingFixture(t *testing.T) {
 	if out := harness.Run(t, "usage", n.Mount); strings.Contains(out, "converting") || !strings.Contains(out, " yes ") {
 		t.Errorf("usage after the conversion:\n%s", out)
 	}
+	wantS3Encryption(aes256)
 	n.Term()
 	n.Fsck()
 }

@@ -55,7 +55,11 @@ func (c *cluster) sseGateway(name string, key monapi.S3Key, args ...string) sseG
 	c.run("join", "--conf", conf, c.run("token", "create", "client", name, "--conf", c.admin))
 	c.start(name, append([]string{"s3", "--conf", conf, "--addr", addr}, args...)...)
 	c.wantLogin(addr, key)
-	return sseGateway{t: c.t, Client: s3.New(s3.Options{
+	return newSSEGateway(c.t, addr, key)
+}
+
+func newSSEGateway(t *testing.T, addr string, key monapi.S3Key) sseGateway {
+	return sseGateway{t: t, Client: s3.New(s3.Options{
 		BaseEndpoint: aws.String("http://" + addr), Region: "us-east-1", UsePathStyle: true,
 		Credentials: credentials.NewStaticCredentialsProvider(key.Access, key.Secret, ""),
 	})}
