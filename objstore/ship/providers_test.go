@@ -109,7 +109,9 @@ func TestPruneOverQuota(t *testing.T) {
 			must(t, err)
 			var freed int64
 			for name, size := range before {
-				freed += size - after[name]
+				if isBackupObject(name) {
+					freed += size - after[name]
+				}
 			}
 			if pruned.Backups != 1 || pruned.Bytes != freed || len(after) > len(before)-bodies {
 				t.Errorf("%s: %+v; %d bytes were freed, and %d of %d objects remain", name, pruned, freed, len(after), len(before))

@@ -61,7 +61,9 @@ func (r *restoreTest) with(args ...string) []string { return slices.Concat(args,
 
 func (r *restoreTest) up(name string, args ...string) (string, *daemon) {
 	point := r.path(name + ".mnt")
-	r.must(os.MkdirAll(point, 0o755))
+	if err := os.Mkdir(point, 0o755); !os.IsExist(err) { // MkdirAll would fail on a dead mount
+		r.must(err)
+	}
 	_, absent := os.Stat(r.path(name))
 	d := r.start(name, slices.Concat(r.with("up", "--data", r.path(name), "--s3", "off", point), args)...)
 	if awaitMount(d, point); absent != nil {

@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -72,6 +74,7 @@ func TestConvertingFixture(t *testing.T) {
 
 // The admin gives the key file to one host after the other.
 func TestEncryptionWaitsForAllHosts(t *testing.T) {
+	harness.Long(t)
 	r := localRestoreTest(oneOSDCluster(t))
 	keys := "key-file=" + r.path("keys")
 	b, mountB := r.mount("b")
@@ -89,7 +92,7 @@ func TestEncryptionWaitsForAllHosts(t *testing.T) {
 	r.run("key", "encrypt", "--off", a+"/example.org")
 	r.must(os.Mkdir(a+"/secret.org", 0o755))
 	r.run("key", "encrypt", "--skip-client", "client.b", a+"/secret.org")
-	if err := os.Rename(b+"/"+earlierAccount, b+"/secret.org/alice"); !os.IsPermission(err) {
+	if err := os.Rename(b+"/"+earlierAccount, b+"/secret.org/alice"); !errors.Is(err, syscall.EAGAIN) {
 		t.Fatalf("a host without the key moves an account into an encrypted domain: %v", err)
 	}
 	mail.add(t, a, "late.org/carol", 3)

@@ -278,7 +278,7 @@ func TestEncryptExistingAccountsOffsite(t *testing.T) {
 	keys := "key-file=" + r.path("keys")
 	point, _ := r.mount("mx", keys, "pool=cloud="+r.path("cloud.json"))
 	r.must(os.Mkdir(point+"/example.org", 0o755))
-	r.run("pool", "set", point+"/example.org", "coded")
+	r.asAdmin("pool", "set", point+"/example.org", "coded")
 	m := &earlierMail{erasureTest: &erasureTest{restoreTest: r, secrets: coldMail{}, kept: coldMail{}}}
 	for _, size := range []int{400, 5000, 200_000, 5 << 20} {
 		m.add(point, fmt.Sprint(earlierAccount, "/cur/", size), size)
