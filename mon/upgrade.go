@@ -144,7 +144,7 @@ func upgradeStatus(m *Monitor, ctx context.Context, _ monapi.None) (monapi.Upgra
 		return monapi.Upgrade{}, err
 	}
 	p, err := runningPrograms(ctx, m)
-	st := monapi.Upgrade{Enabled: !migration.Due(cm), Format: max(cm.Format, objstore.MigratedFormat), Monitors: map[string]string{}}
+	st := monapi.Upgrade{Enabled: !migration.Due(cm), Format: objstore.MapFormat, Monitors: map[string]string{}}
 	st.Daemons, st.Clients = p.Obstacles()
 	for name, running := range p.Monitors {
 		st.Monitors[name] = running.Version

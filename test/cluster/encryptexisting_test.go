@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/cachefs/stack"
 	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
@@ -307,9 +309,12 @@ func TestEncryptExistingAccountsOffsite(t *testing.T) {
 	}
 	far.awaitReplicated()
 	wantAll(standby)
-	if out := far.asAdmin("upgrade", "--format", "json"); !strings.Contains(strings.ReplaceAll(out, " ", ""), `"format":14`) {
-		t.Errorf("the standby's format: %s", out)
+	conn, err := stack.Dial(t.Context(), far.admin, slog.New(slog.DiscardHandler))
+	r.must(err)
+	if conn.Map.Format != objstore.MixedFormat {
+		t.Errorf("the standby's map has format %d", conn.Map.Format)
 	}
+	r.must(conn.Close())
 
 	r.shippedUntil(r.path("ship"), time.Now())
 	r.stop(shipper)
