@@ -192,7 +192,7 @@ func testAlerts(c *cli.Context, site alert.Site) error {
 }
 
 func checkAlerts(c *cli.Context, site alert.Site) error {
-	_, envErr := site.UseEnvironment(c.Context, false)               // some destinations may work without it
+	_, envErr := site.UseEnvironment(c.Context, false) // some destinations may work without it
 	sent, err := site.Check(c.Context, c.Duration("delay"))
 	if err := selector(c).ReportMailServers(c.Context); err != nil { // the check reports a store that does not respond
 		errorLog(c).Debug("cannot report the state of the mail servers", "err", err)
