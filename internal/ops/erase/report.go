@@ -87,6 +87,10 @@ func (t Target) report(ctx context.Context, plan *Plan) (*Report, error) {
 	}
 	for _, l := range locations { // a restored store lacks the later ones
 		records = records.With(l.records)
+		wasForeign := func(planned *location) bool { return planned.Path == l.Path && planned.isForeign() }
+		if plan != nil && l.backups != nil && slices.ContainsFunc(plan.locations, wasForeign) {
+			l.backups.Settle(false) // the admin may have said that the cluster is a clone
+		}
 	}
 	advice := t.erasedAbove(records, "give the path as it was erased")
 	records = records.Where(func(e ship.Erasure) bool { return !e.KeyOnly && e.IsOf(t.storePath()) })
