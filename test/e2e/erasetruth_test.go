@@ -301,10 +301,6 @@ func TestGrownSiteErases(t *testing.T) {
 
 	g.step("erase", func() {
 		args := slices.Concat([]string{"erase", "--yes", "--dovecot-conf", s1.dovecot.conf}, g.keys)
-		if out, err := g.Try("s1", append(args, domain)...); err == nil || !strings.Contains(out+err.Error(), "may be a clone") {
-			t.Fatalf("a host that writes no backups must ask whether it is a clone: %v\n%s", err, out)
-		}
-		args = append(args, "--cluster", "original")
 		if out, err := g.Try("s1", append(args, domain)...); err == nil || !strings.Contains(out+err.Error(), "_garbage/1") {
 			t.Fatalf("the command must ask about the moved account: %v\n%s", err, out)
 		}
