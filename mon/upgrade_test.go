@@ -137,7 +137,7 @@ func TestConversionWaitsForLastRelease(t *testing.T) {
 	}
 	runOSD("0.7.0")
 	_, err := allowConversion(m, t.Context())
-	if !errors.Is(err, objstore.NotPermitted) || !strings.Contains(err.Error(), "osd.0 (0.7.0)") || mapOf(t, m).Format != objstore.MigratedFormat {
+	if !errors.Is(err, objstore.NotPermitted) || !strings.Contains(err.Error(), fmt.Sprintf("osd.%d (0.7.0)", o.ID)) || mapOf(t, m).Format != objstore.MigratedFormat {
 		t.Fatalf("beside an OSD of release 0.7: %v", err)
 	}
 	runOSD(firstMixedVersion)
