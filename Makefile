@@ -396,6 +396,7 @@ test-ceph: test-suites-deps
 	@test -e /usr/include/rados/librados.h || apt-get install -y --no-install-recommends librados-dev
 	go vet -tags ceph,rados ./objstore/pool/radospool ./test/harness ./test/s3 ./test/e2e
 	go test -tags ceph,rados -count=1 -timeout 20m -v -run '^(TestPoolOnCeph|TestPoolOnRados)$$' ./test/s3
+	go test -tags ceph,rados -count=1 -timeout 20m -v -run '^TestRadosOverSlowLink$$' ./objstore/pool/radospool
 	go test -tags ceph,rados -count=1 -timeout 20m -v -run '^TestOutsideOnCeph$$' ./test/e2e
 
 # Compares placement with that of Ceph's crushtool; docs/design/placement.md has the result.

@@ -10,7 +10,6 @@ import "C"
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"syscall"
 	"time"
 	"unsafe"
@@ -19,8 +18,8 @@ import (
 )
 
 // Ceph's clients wait for ever by default. These make a request fail about when it
-// would be given up anyway.
-var patience = map[string]string{"rados_osd_op_timeout": "30", "rados_mon_op_timeout": "30", "client_mount_timeout": "20"}
+// would be given up anyway. The timeout for OSDs depends on the connection.
+var patience = map[string]string{"rados_mon_op_timeout": "30", "client_mount_timeout": "20"}
 
 // failure is the error of a call that returned a negative errno.
 func failure(what string, ret C.int) error {
@@ -49,7 +48,7 @@ func newText(s string) text { return text{C.CString(s)} }
 func (t text) free()        { C.free(unsafe.Pointer(t.c)) }
 
 // connect connects to the cluster that settings name and opens the pool.
-func connect(settings map[string]string) (C.rados_ioctx_t, error) {
+func connect(settings map[string]string, osdTimeout string) (C.rados_ioctx_t, error) {
 	user := settings["user"]
 	if user == "" {
 		user = "client.admin"
@@ -61,7 +60,7 @@ func connect(settings map[string]string) (C.rados_ioctx_t, error) {
 	if err := failure("set up librados", C.rados_create2(&cluster, cname.c, cuser.c, 0)); err != nil {
 		return nil, err
 	}
-	io, err := open(cluster, settings)
+	io, err := open(cluster, settings, osdTimeout)
 	if err != nil {
 		C.rados_shutdown(cluster)
 		if errors.Is(err, objstore.NotFound) { // which would be taken for an object's
@@ -72,7 +71,7 @@ func connect(settings map[string]string) (C.rados_ioctx_t, error) {
 	return io, nil
 }
 
-func open(cluster C.rados_t, settings map[string]string) (C.rados_ioctx_t, error) {
+func open(cluster C.rados_t, settings map[string]string, osdTimeout string) (C.rados_ioctx_t, error) {
 	var path *C.char // nil: where Ceph looks
 	if conf := settings["conf"]; conf != "" {
 		t := newText(conf)
@@ -82,7 +81,7 @@ func open(cluster C.rados_t, settings map[string]string) (C.rados_ioctx_t, error
 	if err := failure("read ceph.conf", C.rados_conf_read_file(cluster, path)); err != nil {
 		return nil, err
 	}
-	options := map[string]string{}
+	options := map[string]string{"rados_osd_op_timeout": osdTimeout}
 	for name, value := range patience {
 		options[name] = value
 	}
@@ -114,37 +113,6 @@ func open(cluster C.rados_t, settings map[string]string) (C.rados_ioctx_t, error
 
 // bytesOf is where C finds a slice's bytes during a call.
 func bytesOf(p []byte) *C.char { return (*C.char)(unsafe.Pointer(unsafe.SliceData(p))) }
-
-// write makes an object.
-func write(io C.rados_ioctx_t, name string, data []byte) error {
-	t := newText(name)
-	defer t.free()
-	return failure("put "+name, C.rados_write_full(io, t.c, bytesOf(data), C.size_t(len(data))))
-}
-
-// create writes an object that is not there.
-func create(io C.rados_ioctx_t, name string, data []byte) error {
-	t := newText(name)
-	defer t.free()
-	op := C.rados_create_write_op()
-	defer C.rados_release_write_op(op)
-	C.rados_write_op_create(op, C.LIBRADOS_CREATE_EXCLUSIVE, nil)
-	var pinned runtime.Pinner // the operation keeps the address until it is carried out
-	defer pinned.Unpin()
-	if len(data) > 0 {
-		pinned.Pin(&data[0])
-	}
-	C.rados_write_op_write_full(op, bytesOf(data), C.size_t(len(data)))
-	return failure("create "+name, C.rados_write_op_operate(op, io, t.c, nil, 0))
-}
-
-// read reads what an object has of the bytes from off on, and says how many it has.
-func read(io C.rados_ioctx_t, name string, off int64, p []byte) (int, error) {
-	t := newText(name)
-	defer t.free()
-	got := C.rados_read(io, t.c, bytesOf(p), C.size_t(len(p)), C.uint64_t(off))
-	return int(got), failure("get "+name, got)
-}
 
 func remove(io C.rados_ioctx_t, name string) error {
 	t := newText(name)

@@ -6,7 +6,6 @@ package radospool
 import "C"
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +26,17 @@ const (
 
 // Store is a namespace of a pool of Ceph, or what is below a prefix in it.
 type Store struct {
-	settings map[string]string
-	prefix   string
+	prefix string
+
+	requests  connection // for those without data, which have a fixed timeout
+	transfers connection
+	meter     meter
+}
+
+// connection is made when it is first needed, and stays as long as the process lives.
+type connection struct {
+	settings   map[string]string
+	osdTimeout string // in seconds; "0" for none
 
 	mu sync.Mutex // held while it is connected
 	io C.rados_ioctx_t
@@ -36,21 +44,32 @@ type Store struct {
 
 var _ pool.Store = (*Store)(nil)
 
-// Open makes a Store of settings, which are those of Type. It connects when it is
-// first needed, and stays so as long as the process lives.
+// Open makes a Store of settings, which are those of Type. It does not connect yet.
 func Open(settings map[string]string) (*Store, error) {
-	return &Store{settings: settings, prefix: pool.Below(settings["prefix"])}, nil
+	s := &Store{
+		prefix:    pool.Below(settings["prefix"]),
+		requests:  connection{settings: settings, osdTimeout: "30"},
+		transfers: connection{settings: settings, osdTimeout: "0"},
+	}
+	s.meter.osdMap = func() ([]byte, error) {
+		io, err := s.transfers.connected()
+		if err != nil {
+			return nil, err
+		}
+		return osdMap(io)
+	}
+	return s, nil
 }
 
 // do makes a call of librados, which knows no contexts: one whose caller has gone
 // ends by itself, and must use nothing of his.
-func (s *Store) do(ctx context.Context, call func(C.rados_ioctx_t) error) error {
+func (c *connection) do(ctx context.Context, call func(C.rados_ioctx_t) error) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: %w", objstore.Unavailable, err)
 	}
 	done := make(chan error, 1)
 	go func() {
-		io, err := s.connected()
+		io, err := c.connected()
 		if err == nil {
 			err = call(io)
 		}
@@ -64,33 +83,30 @@ func (s *Store) do(ctx context.Context, call func(C.rados_ioctx_t) error) error 
 	}
 }
 
-func (s *Store) connected() (C.rados_ioctx_t, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.io == nil {
-		io, err := connect(s.settings)
+func (c *connection) connected() (C.rados_ioctx_t, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.io == nil {
+		io, err := connect(c.settings, c.osdTimeout)
 		if err != nil {
 			return nil, err
 		}
-		s.io = io
+		c.io = io
 	}
-	return s.io, nil
+	return c.io, nil
 }
 
 // Put implements pool.Store.
 func (s *Store) Put(ctx context.Context, name string, data []byte) error {
-	own := bytes.Clone(data)
-	return s.write(ctx, func(io C.rados_ioctx_t) error { return write(io, s.prefix+name, own) })
+	return explainWrite(s.write(ctx, s.prefix+name, data, false))
 }
 
 // Create implements pool.Store.
 func (s *Store) Create(ctx context.Context, name string, data []byte) error {
-	own := bytes.Clone(data)
-	return s.write(ctx, func(io C.rados_ioctx_t) error { return create(io, s.prefix+name, own) })
+	return explainWrite(s.write(ctx, s.prefix+name, data, true))
 }
 
-func (s *Store) write(ctx context.Context, call func(C.rados_ioctx_t) error) error {
-	err := s.do(ctx, call)
+func explainWrite(err error) error {
 	if errors.Is(err, objstore.NotFound) {
 		return fmt.Errorf("%w: Ceph's pool was removed: %v", objstore.Unavailable, err)
 	}
@@ -99,19 +115,11 @@ func (s *Store) write(ctx context.Context, call func(C.rados_ioctx_t) error) err
 
 // Get implements pool.Store.
 func (s *Store) Get(ctx context.Context, name string, off int64, p []byte) error {
-	own := make([]byte, len(p))
-	err := s.do(ctx, func(io C.rados_ioctx_t) error {
-		n, err := read(io, s.prefix+name, off, own)
-		if err == nil && n < len(own) {
-			err = fmt.Errorf("get %s: %d bytes at %d where %d were asked for: %w", name, n, off, len(own), objstore.Corrupt)
-		}
-		return err
-	})
-	if err != nil {
-		return err
+	n, err := s.read(ctx, s.prefix+name, off, p)
+	if err == nil && n < len(p) {
+		return fmt.Errorf("get %s: %d bytes at %d where %d were asked for: %w", name, n, off, len(p), objstore.Corrupt)
 	}
-	copy(p, own)
-	return nil
+	return err
 }
 
 // Delete implements pool.Store.
@@ -120,7 +128,7 @@ func (s *Store) Delete(ctx context.Context, names []string) error {
 	g.SetLimit(atOnce)
 	for _, name := range names {
 		g.Go(func() error {
-			err := s.do(ctx, func(io C.rados_ioctx_t) error { return remove(io, s.prefix+name) })
+			err := s.requests.do(ctx, func(io C.rados_ioctx_t) error { return remove(io, s.prefix+name) })
 			if errors.Is(err, objstore.NotFound) {
 				return nil
 			}
@@ -138,7 +146,7 @@ func (s *Store) List(ctx context.Context, from string) ([]pool.Object, string, e
 		return nil, "", fmt.Errorf("list from %q: %w", from, objstore.Invalid)
 	}
 	names := make(chan []string, 1)
-	err := s.do(ctx, func(io C.rados_ioctx_t) error {
+	err := s.requests.do(ctx, func(io C.rados_ioctx_t) error {
 		if from == "" {
 			n, err := objects(io)
 			if err != nil {
@@ -173,7 +181,7 @@ func (s *Store) look(ctx context.Context, names []string) ([]pool.Object, error)
 			continue
 		}
 		g.Go(func() error {
-			err := s.do(ctx, func(io C.rados_ioctx_t) error {
+			err := s.requests.do(ctx, func(io C.rados_ioctx_t) error {
 				size, at, err := stat(io, full)
 				if err != nil {
 					return err
