@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/accesstokens"
 	"pillarbox/mon/internal/offsite"
 	"pillarbox/mon/internal/s3users"
 	"pillarbox/mon/monapi"
@@ -55,6 +56,12 @@ func usersCommand[Req, Res any](fn func(*s3users.Service, context.Context, Req) 
 
 func accessCommand[Req, Res any](fn func(*access.Service, context.Context, Req) (Res, error)) handlerFunc[Req, Res] {
 	return func(m *Monitor, ctx context.Context, req Req) (Res, error) { return fn(m.Access, ctx, req) }
+}
+
+func tokensCommand[Req, Res any](fn func(accesstokens.Service, context.Context, Req) (Res, error)) handlerFunc[Req, Res] {
+	return func(m *Monitor, ctx context.Context, req Req) (Res, error) {
+		return fn(accesstokens.Service{DB: m.db, Now: m.now}, ctx, req)
+	}
 }
 
 func offsiteCommand[Req, Res any](fn func(*offsite.Service, context.Context, Req) (Res, error)) handlerFunc[Req, Res] {
@@ -142,6 +149,12 @@ var handlers = []handler{
 	handle(monapi.ClientList, accessCommand((*access.Service).ClientList)),
 	handle(monapi.AuditList, accessCommand((*access.Service).AuditList)),
 	handle(monapi.AuditAdd, accessCommand((*access.Service).AuditAdd)),
+
+	handle(monapi.AccessCreate, tokensCommand(accesstokens.Service.Create)),
+	handle(monapi.AccessRevoke, tokensCommand(accesstokens.Service.Revoke)),
+	handle(monapi.AccessFind, tokensCommand(accesstokens.Service.Find)),
+	handle(monapi.AccessList, tokensCommand(accesstokens.Service.List)),
+	handle(monapi.AccessRestore, tokensCommand(accesstokens.Service.Restore)),
 
 	handle(monapi.GetBackupStatus, offsiteCommand((*offsite.Service).BackupStatus)),
 	handle(monapi.BackupMaxAge, offsiteCommand((*offsite.Service).SetMaxAge)),

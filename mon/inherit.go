@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pillarbox/mon/internal/access"
+	"pillarbox/mon/internal/accesstokens"
 	"pillarbox/mon/internal/db"
 	"pillarbox/mon/internal/offsite"
 	"pillarbox/mon/monapi"
@@ -23,6 +24,7 @@ type Contents struct {
 	Seed                          // the secrets of its S3 users are in clear
 	Backups  *monapi.BackupPolicy // from a backup, if there is no old monitor
 	BackedUp bool                 // likewise: health expects backups even without a policy
+	Access   monapi.AccessTokens  // likewise
 
 	records []clientv3.Op
 }
@@ -61,6 +63,11 @@ func (m *Monitor) Inherit(ctx context.Context, c *Contents, command string) erro
 	}
 	if c.BackedUp {
 		if _, err := m.Offsite.ExpectBackups(ctx, monapi.None{}); err != nil {
+			return err
+		}
+	}
+	if len(c.Access.Tokens) > 0 {
+		if _, err := tokensCommand(accesstokens.Service.Restore)(m, ctx, c.Access); err != nil {
 			return err
 		}
 	}

@@ -50,6 +50,9 @@ func listAudit(c *cli.Context) error {
 
 // invokingUser names the person who runs this command, as USER@HOST.
 func invokingUser() string {
+	if actor := os.Getenv(audit.ActorVariable); actor != "" {
+		return actor
+	}
 	name := os.Getenv("SUDO_USER")
 	if name == "" {
 		name = "uid " + strconv.Itoa(os.Getuid())

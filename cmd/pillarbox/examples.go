@@ -27,6 +27,17 @@ var examples = map[string][]string{
 		"pillarbox mount --data /var/lib/pillarbox/store /mail",
 		"pillarbox mount --conf /etc/pillarbox --cache-dir /var/cache/pillarbox /mail",
 	},
+	"pillarbox access": {
+		"pillarbox access create --role helpdesk anna",
+		"pillarbox access create --role admin --domain example.org --expires 90d panel",
+		"pillarbox access ls",
+		"pillarbox access revoke anna",
+	},
+	"pillarbox account": {
+		"pillarbox account create --quota 5GiB /mail/example.org/alice",
+		"pillarbox account rename /mail/example.org/alice /mail/example.org/alice.smith",
+		"pillarbox account rm /mail/example.org/alice.smith",
+	},
 	"pillarbox auth":   {"pillarbox auth ls", "pillarbox auth revoke client.mx7"},
 	"pillarbox client": {"pillarbox client ls"},
 	"pillarbox audit":  {"pillarbox audit ls --since 7d", "pillarbox audit ls --data /var/lib/pillarbox/store --last 20"},

@@ -24,10 +24,10 @@ type category struct {
 func categories() []category {
 	return []category{
 		{"common", "Common commands", []string{"setup", "doctor", "status", "health", "top", "migrate", "backup", "restore", "trash", "quota"}},
-		{"mail", "Mounts and mail", []string{"mount", "umount", "up", "reload", "import", "export", "leave", "hashed-homes", "hold", "erase", "tier", "compression", "s3", "image"}},
+		{"mail", "Mounts and mail", []string{"mount", "umount", "up", "reload", "account", "import", "export", "leave", "hashed-homes", "hold", "erase", "tier", "compression", "s3", "image"}},
 		{"monitoring", "Monitoring", []string{"alerts", "dashboard", "df", "usage", "stats", "where", "pg"}},
 		{"cluster", "Cluster administration", []string{"host", "retire", "init", "mon", "osd", "pool", "balancer", "set", "unset", "failover", "failback", "upgrade"}},
-		{"access", "Access control", []string{"token", "join", "auth", "client", "audit"}},
+		{"security", "Access control", []string{"access", "token", "join", "auth", "client", "audit"}},
 		{"recovery", "Integrity and disaster recovery", []string{"rollback", "scrub", "fsck", "verify", "ship", "rescue", "skip-uids"}},
 		{"standby", "A second site", []string{"replicate", "demote", "promote", "rejoin", "detach"}},
 		{"encryption", "Encryption", []string{"key", "destroy-keys"}},

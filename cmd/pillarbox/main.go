@@ -57,7 +57,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 		HideVersion:     true,
 		Commands: append([]*cli.Command{
 			withSettings(mountTable, upCommand()), helperCmd(), withSettings(mountTable, mountCommand()), umountCommand(), reloadCommand(), statusCommand(), statsCommand(), topCommand(), profileCommand(), warmupCommand(), skipUIDsCommand(), cacheCommand(), dfCommand(),
-			quotaCommand(), usageCommand(), hashedHomesCommand(), alertsCommand(),
+			quotaCommand(), usageCommand(), accountCommand(), accessCommand(), hashedHomesCommand(), alertsCommand(),
 			setupCommand(), retireCommand(), hostCommand(), importCommand(), exportCommand(), migrationCommand(), leaveCommand(), benchCommand(), fsckCommand(), helpCommand(), versionCommand(),
 			handingOver("data", initCommand()), withSettings("mon", unprivileged("data", monCommand())), withSettings("osd", unprivileged("data", osdCommand())),
 			handingOver("conf", joinCommand()), scrubCommand(), whereCommand(), pgCommand(), withSettings("s3", unprivileged("conf", s3Command())), keyCommand(), destroyKeysCommand(), eraseCommand(), rollbackCommand(), verifyCommand(),

@@ -139,7 +139,7 @@ func parseMonRebuild(c *cli.Context) (daemon.RebuildOptions, error) {
 var lostText = map[monrebuild.Item]string{
 	monrebuild.Certificates: "all certificates: every member must join again",
 	monrebuild.Tokens:       "unused tokens",
-	monrebuild.S3Users:      "S3 users and keys: create the users again with the same IDs, or remove the new monitor and rebuild with --backup",
+	monrebuild.S3Users:      "S3 users and keys, and access tokens: create them again, the users with the same IDs, or remove the new monitor and rebuild with --backup",
 	monrebuild.AuditLog:     "the audit log",
 	monrebuild.ClientList:   "the list of clients",
 	monrebuild.BackupMaxAge: "the maximum age of backups: set it again with 'pillarbox backup max-age'",

@@ -16,6 +16,7 @@ import (
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/core/units"
+	"pillarbox/internal/ops/account"
 	"pillarbox/internal/ops/adminapi"
 	"pillarbox/objstore/quota"
 )
@@ -95,12 +96,7 @@ func confirmQuota(c *cli.Context, s *admin.Store, change adminapi.QuotaChange) e
 	doubts := missingUnit(c.Args().Get(1), bytes)
 	// Unknown usage must not prevent the change. SetQuota reports a wrong path or an outage.
 	if e, err := s.Quota(c.Context); err == nil {
-		if bytes > 0 && bytes < e.Used.Bytes {
-			doubts = append(doubts, fmt.Sprintf("the quota of %s is below the usage of %s, so new mail would be refused", humanize.IBytes(bytes), humanize.IBytes(e.Used.Bytes)))
-		}
-		if files > 0 && files < e.Used.Files {
-			doubts = append(doubts, fmt.Sprintf("the file limit of %d is below the usage of %d, so new mail would be refused", files, e.Used.Files))
-		}
+		doubts = append(doubts, account.Limits{Bytes: change.Bytes, Files: change.Files}.Doubts(e.Used)...)
 	}
 	return confirmDoubts(c, doubts...)
 }
@@ -191,7 +187,7 @@ func writeUsage(w io.Writer, list ...quota.Entry) error {
 	for _, e := range list {
 		bytes, percent, files := "-", "-", "-"
 		if e.Limit.Bytes != 0 {
-			bytes, percent = humanize.IBytes(e.Limit.Bytes), fmt.Sprintf("%.0f%%", 100*float64(e.Used.Bytes)/float64(e.Limit.Bytes))
+			bytes, percent = humanize.IBytes(e.Limit.Bytes), fmt.Sprintf("%d%%", account.Percent(quota.Usage{Used: e.Used, Limit: quota.Amount{Bytes: e.Limit.Bytes}}))
 		}
 		if e.Limit.Files != 0 {
 			files = strconv.FormatUint(e.Limit.Files, 10)

@@ -51,7 +51,7 @@ func RebuildMonitor(ctx context.Context, opt RebuildOptions) (_ *monrebuild.Resu
 		if err != nil {
 			return nil, err
 		}
-		sources.Backup = &monrebuild.Backup{FSID: about.FSID, Session: about.Session, Map: about.Map, S3: about.S3, Policy: about.Backups, BackedUp: about.BackedUp}
+		sources.Backup = &monrebuild.Backup{FSID: about.FSID, Session: about.Session, Map: about.Map, S3: about.S3, Policy: about.Backups, Access: about.Access, BackedUp: about.BackedUp}
 	}
 	rebuild := rebuildCluster
 	if opt.IsSingleNode() {

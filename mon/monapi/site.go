@@ -74,7 +74,7 @@ func (r *SiteProgress) params() []param  { return document("progress", r) }
 func (r *SiteUserBatch) params() []param { return document("secret-users", r) }
 
 // document sends a whole request as one option in JSON.
-func document[T SiteChange | SiteProgress | SiteUserBatch | HostReport | Alerts | AlertReport | KeptAlerts | GrowthReport | MailServerReport](name string, r *T) []param {
+func document[T SiteChange | SiteProgress | SiteUserBatch | HostReport | Alerts | AlertReport | KeptAlerts | GrowthReport | MailServerReport | AccessTokens](name string, r *T) []param {
 	p := arg(r, codec[T]{
 		func(v T) string { b, _ := json.Marshal(v); return string(b) }, // these types always encode
 		func(s string) (v T, _ error) {

@@ -27,13 +27,14 @@ func smallCluster(t *testing.T, osds int) *cluster {
 }
 
 // richStore returns a cluster with mail in replicated, erasure-coded and external pools, and
-// with trash, a quota, a tier rule and an S3 user.
+// with trash, a quota, a tier rule, an S3 user and an access token.
 func richStore(t *testing.T) *restoreTest {
 	r := newRestoreTest(smallCluster(t, 3))
 	r.healthy(3)
 	r.asAdmin("pool", "create", "cloud", "--type", "s3", "--config", r.path("cloud.json"))
 	r.asAdmin("pool", "create", "cold", "--type", "erasure", "--k", "2", "--m", "1", "--pgs", "16")
 	r.asAdmin("s3", "user", "create", "archiver")
+	r.asAdmin("access", "create", "--role", "helpdesk", "anna")
 	r.point, _ = r.mount("mx", "key-file="+r.path("keys"), "pool=cloud="+r.path("cloud.json"))
 	r.fill()
 	r.asAdmin("pool", "set", r.point+"/secret.org", "cloud")
@@ -84,7 +85,7 @@ func (c *cluster) awaitCode(code string) {
 func (c *cluster) wantRichSettings(point string) {
 	c.t.Helper()
 	for want, out := range map[string]string{
-		"archiver": c.asAdmin("s3", "user", "ls"), "cold": c.asAdmin("tier", "ls", point),
+		"archiver": c.asAdmin("s3", "user", "ls"), "anna": c.asAdmin("access", "ls"), "cold": c.asAdmin("tier", "ls", point),
 		"deleted": c.run("trash", "ls", point+"/"+sealedAccount), "1.0 GiB": c.run("quota", "get", point+"/"+plainAccount),
 	} {
 		if !strings.Contains(out, want) {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -37,7 +38,7 @@ func TestCluster(t *testing.T) {
 	b.logIn(d)
 	b.await("#growth", "Growing by "+humanize.IBytes(perDay)+" a day over the last 7 days")
 	restoreFolder(t, b, d, n.Mount)
-	if log := harness.Run(t, "audit", "ls", "--conf", c.Conf); strings.Count(log, "dashboard login from 127.0.0.1") != 2 {
+	if log := harness.Run(t, "audit", "ls", "--conf", c.Conf); len(regexp.MustCompile(`token dashboard from 127.0.0.1.*(quota set|trash restore)`).FindAllString(log, -1)) != 2 {
 		t.Errorf("the audit log does not name the dashboard for the quota and the restore:\n%s", log)
 	}
 	namedQuotaWarning(t, b, d, n.Mount)

@@ -77,10 +77,22 @@ func exists(path string) bool {
 }
 
 // backUp runs a backup with the flags that select the store.
-func backUp(t *testing.T, mount string, store ...string) {
+func backUp(t *testing.T, mount string, store ...string) backups {
 	t.Helper()
-	keys := filepath.Join(t.TempDir(), "keys")
-	harness.Run(t, "key", "create", "--key-file", keys)
-	harness.CheckKeyCopy(t, keys, mount)
-	harness.Run(t, append([]string{"backup", "--key-file", keys, "--to", t.TempDir()}, store...)...)
+	b := backups{t, filepath.Join(t.TempDir(), "keys"), t.TempDir(), store}
+	harness.Run(t, "key", "create", "--key-file", b.keys)
+	harness.CheckKeyCopy(t, b.keys, mount)
+	b.again()
+	return b
+}
+
+type backups struct {
+	t         *testing.T
+	keys, dir string
+	store     []string
+}
+
+func (b backups) again() {
+	b.t.Helper()
+	harness.Run(b.t, append([]string{"backup", "--key-file", b.keys, "--to", b.dir}, b.store...)...)
 }

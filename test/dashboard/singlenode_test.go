@@ -91,6 +91,8 @@ func hostileNames(t *testing.T, b *browser, d *dashboard, mount string) {
 		b.fill("#files", "1")
 		b.fill("#size", "unlimited")
 		b.click("#save")
+		b.expect("#refused", "below the usage")
+		b.click("#confirm")
 		b.expect("#over", "cannot receive mail")
 		b.fill("#files", "")
 		b.fill("#size", "3MB")

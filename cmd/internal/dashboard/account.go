@@ -1,19 +1,21 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/internal/core/units"
-	"pillarbox/internal/ops/adminapi"
+	"pillarbox/internal/ops/access"
+	"pillarbox/internal/ops/account"
+	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 )
 
@@ -26,14 +28,17 @@ type accountPage struct {
 	Usage *accountRow // nil if the account does not exist or cannot be read
 	Err   error       // why it cannot be read
 
-	Filter string // the part of the URL that selects the trash's period
+	Filter string // the part of the URL that selects the trash's period and page
 
-	Form     quotaForm
-	QuotaErr error
-	Saved    bool
+	MaySetQuota bool
+	Form        quotaForm
+	QuotaErr    error
+	QuotaDoubts bool // QuotaErr asks for a confirmation
+	Saved       bool
 
+	Search  *searchForm // nil for a viewer, and for a domain
 	Restore *restoreStatus
-	Trash   *trashView // nil during a restore
+	Trash   *trashView // also nil during a restore
 }
 
 type quotaForm struct {
@@ -49,107 +54,85 @@ func limitID(limit quota.Amount) string {
 	return fmt.Sprint(limit.Bytes, "/", limit.Files)
 }
 
-var errQuotaChanged = errors.New("the quota has changed since this page was opened; the form now shows the current one")
+type accountHandler func(http.ResponseWriter, *http.Request, desk.Caller, accountName)
 
-type accountHandler func(http.ResponseWriter, *http.Request, accountName)
-
-func (s *server) withAccount(next accountHandler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		name, err := s.store.parseName(r.URL.Query().Get("name"))
-		if err != nil {
-			s.refuse(w, http.StatusBadRequest, err)
-			return
-		}
+// withAccount only reads the name. The desk judges it.
+func withAccount(next accountHandler) pageHandler {
+	return func(w http.ResponseWriter, r *http.Request, c desk.Caller) {
 		ctx, cancel := context.WithTimeout(r.Context(), accountTimeout)
 		defer cancel()
-		next(w, r.WithContext(ctx), name)
+		next(w, r.WithContext(ctx), c, accountName(r.URL.Query().Get("name")))
 	}
 }
 
-func (s *server) account(w http.ResponseWriter, r *http.Request, name accountName) {
-	page := s.readAccount(r, name)
+func (s *server) account(w http.ResponseWriter, r *http.Request, c desk.Caller, name accountName) {
+	page, err := s.readAccount(r, c, name)
+	if err != nil {
+		s.refuse(w, c, err)
+		return
+	}
 	page.Saved = r.URL.Query().Has("saved")
 	s.render(w, http.StatusOK, "account", page)
 }
 
-func (s *server) readAccount(r *http.Request, name accountName) *accountPage {
-	page := &accountPage{frame: s.frameOf(s.poller.current(time.Now()), "Accounts"), Name: name, Restore: s.restores.status(name)}
-	page.Title, page.Filter = name.String(), periodQuery(r.URL)
-	dir, err := s.store.findAccount(name)
-	if err == nil {
-		var e quota.Entry
-		if e, err = adminapi.Unpack(adminapi.GetQuota.Call(r.Context(), s.store.mount, dir)); err == nil {
-			page.Usage, page.Form.Size = new(newAccountRow(name, e.Usage)), exactSize(e.Limit.Bytes)
-			all, _ := s.index.get(r.Context()) // an earlier survey will do
-			page.Usage.Domain, page.Form.Was = all.domains.fullest(name), limitID(e.Limit)
+// readAccount fails if the name is refused. The page shows all other errors.
+func (s *server) readAccount(r *http.Request, c desk.Caller, name accountName) (*accountPage, error) {
+	page := &accountPage{frame: s.frameOf(c, s.poller.current(time.Now()), "Accounts"), Name: name, Filter: placeQuery(r.URL)}
+	page.Title = name.String()
+	row, err := c.Usage(r.Context(), string(name))
+	switch status, _ := desk.Classify(err); {
+	case err == nil:
+		page.Usage, page.Form = new(newAccountRow(row)), quotaForm{Size: exactSize(row.Limit.Bytes), Was: limitID(row.Limit)}
+		if row.Limit.Files != 0 {
+			page.Form.Files = strconv.FormatUint(row.Limit.Files, 10)
 		}
-		if e.Limit.Files != 0 {
-			page.Form.Files = strconv.FormatUint(e.Limit.Files, 10)
+	case errors.Is(err, objstore.NotFound):
+		if err := s.desk.Store.CheckDepth(account.Name(name)); err != nil {
+			return nil, err
 		}
-	}
-	if !errors.Is(err, errNoAccount) {
+	case status < http.StatusInternalServerError:
+		return nil, err
+	default:
 		page.Err = err
 	}
-	if page.Restore == nil || !page.Restore.Running {
-		query := r.URL.Query()
-		query.Del("saved")
-		page.Trash = s.store.readTrash(r.Context(), name, &url.URL{Path: "/account", RawQuery: query.Encode()})
+	page.MaySetQuota = c.May(c.QuotaAction(string(name)))
+	if row.IsDomain || !c.May(access.ViewMail) {
+		return page, nil
 	}
-	return page
+	page.Search, page.Restore = &searchForm{Account: name}, lastRestore(c, name, page.Filter)
+	if page.Restore == nil || !page.Restore.Running() {
+		page.Trash = readTrash(r.Context(), c, name, r.URL)
+	}
+	return page, nil
 }
 
-var errNoAccount = errors.New("the account does not exist")
-
-func (s *store) findAccount(name accountName) (dir quota.Dir, err error) {
-	m, err := s.openPath(name, "")
-	if err != nil {
-		return dir, err
-	}
-	defer m.Close()
-	dir.Path = m.Path
-	if dir.Ino, err = inodeOf(m.Path); errors.Is(err, fs.ErrNotExist) || err == nil && !dir.IsAccount() {
-		err = errNoAccount
-	}
-	return dir, err
-}
-
-func (s *server) setQuota(w http.ResponseWriter, r *http.Request, name accountName) {
+func (s *server) setQuota(w http.ResponseWriter, r *http.Request, c desk.Caller, name accountName) {
 	form := quotaForm{r.PostFormValue("size"), r.PostFormValue("files"), r.PostFormValue("was")}
 	limit, err := form.parse()
 	if !r.PostForm.Has("size") || !r.PostForm.Has("files") { // an unreadable form must not remove the quota
 		err = errors.New("the form is incomplete or too large")
 	}
 	if err == nil {
-		err = s.store.setQuota(adminapi.WithActor(r.Context(), actorOf(r)), name, limit, form.Was)
+		_, err = c.SetQuota(r.Context(), string(name), desk.QuotaChange{
+			Limits: account.Limits{Bytes: &limit.Bytes, Files: &limit.Files}, Confirm: r.PostFormValue("confirm") == "true",
+			IsCurrent: func(now quota.Amount) bool { return limitID(now) == form.Was || now == limit },
+		})
 	}
-	if err != nil {
-		page := s.readAccount(r, name)
-		if page.QuotaErr = err; !errors.Is(err, errQuotaChanged) {
-			page.Form = form
-		}
-		s.render(w, http.StatusUnprocessableEntity, "account", page)
+	if err == nil {
+		http.Redirect(w, r, name.URL()+placeQuery(r.URL)+"&saved", http.StatusSeeOther)
 		return
 	}
-	s.log.Info("set a quota", "account", string(name), "bytes", limit.Bytes, "files", limit.Files, "from", remoteHost(r))
-	s.index.invalidate()
-	http.Redirect(w, r, name.URL()+periodQuery(r.URL)+"&saved", http.StatusSeeOther)
-}
-
-// setQuota fails with errQuotaChanged if it would undo a change that the admin has not seen.
-func (s *store) setQuota(ctx context.Context, name accountName, limit quota.Amount, was string) error {
-	dir, err := s.findAccount(name)
-	if err != nil {
-		return err
+	page, refusal := s.readAccount(r, c, name)
+	if errors.Is(err, access.ErrForbidden) || refusal != nil {
+		s.refuse(w, c, cmp.Or(refusal, err))
+		return
 	}
-	now, err := adminapi.Unpack(adminapi.GetQuota.Call(ctx, s.mount, dir))
-	if err != nil {
-		return err
+	page.QuotaErr = err
+	_, page.QuotaDoubts = errors.AsType[account.Doubts](err)
+	if !errors.Is(err, desk.ErrQuotaChanged) {
+		page.Form = form
 	}
-	if limitID(now.Limit) != was && now.Limit != limit {
-		return errQuotaChanged
-	}
-	_, err = adminapi.SetQuota.Call(ctx, s.mount, adminapi.QuotaChange{Dir: dir, Bytes: &limit.Bytes, Files: &limit.Files})
-	return err
+	s.render(w, http.StatusUnprocessableEntity, "account", page)
 }
 
 // parse takes an empty field, 0 and "unlimited" as no limit.

@@ -1,15 +1,19 @@
 package dashboard
 
 import (
-	"cmp"
+	"errors"
 	"net/http"
-	"path"
-	"slices"
 	"strings"
 	"time"
+
+	"pillarbox/cmd/internal/dashboard/desk"
+	"pillarbox/internal/ops/access"
+	"pillarbox/internal/ops/account"
+	"pillarbox/internal/ops/accountlist"
+	"pillarbox/objstore"
 )
 
-// maxDomains is how many domains the page lists. A search finds the others.
+// maxDomains is how many domains the page lists, unless it is asked for all.
 const maxDomains = 10
 
 type accountsPage struct {
@@ -17,76 +21,66 @@ type accountsPage struct {
 	Query, Order string
 	Rows         []accountRow
 	Pager        pager
-	Domains      []accountRow // the fullest ones that match
-	Unlisted     accountName  // the query, if it could be the name of a removed account
 
-	Count    int
-	Bytes    uint64
-	AsOf     time.Time
-	Updating bool
-	Err      error
+	Domains       []accountRow // the fullest ones that match
+	MoreDomains   int
+	AllDomainsURL string
+
+	Hidden   accountName // the account that the query names, if it exists and the list lacks it
+	Unlisted accountName // the query, if it could be the name of a removed account
+
+	Count      int
+	Bytes      uint64
+	AsOf       time.Time
+	GrownSince time.Time
+	Updating   bool
+	Err        error
 }
 
-func (s *server) accounts(w http.ResponseWriter, r *http.Request) {
-	all, updating := s.index.get(r.Context())
-	page := &accountsPage{
-		frame: s.frameOf(s.poller.current(time.Now()), "Accounts"),
-		Query: strings.TrimSpace(r.FormValue("q")), Order: r.FormValue("order"),
-		Count: len(all.rows), AsOf: all.time, Updating: updating, Err: all.err,
+func (s *server) accounts(w http.ResponseWriter, r *http.Request, c desk.Caller) {
+	all, err := c.Accounts(r.Context())
+	if err != nil {
+		s.refuse(w, c, err)
+		return
 	}
-	for _, a := range all.rows {
+	page := &accountsPage{
+		frame: s.frameOf(c, s.poller.current(time.Now()), "Accounts"),
+		Query: strings.TrimSpace(r.FormValue("q")), Order: r.FormValue("order"),
+		Count: len(all.Accounts), AsOf: all.Time, GrownSince: all.GrownSince, Updating: all.Updating, Err: all.Err,
+	}
+	for _, a := range all.Accounts {
 		page.Bytes += a.Used.Bytes
 	}
-	query := strings.Trim(strings.TrimPrefix(page.Query, s.store.point+"/"), "/")
-	found := search(all.rows, query, page.Order)
-	for _, d := range all.domains {
-		page.Domains = append(page.Domains, *d)
+	query := accountlist.Query(s.desk.Store, page.Query)
+	domains := accountlist.Search(all.Domains, query, accountlist.ByQuota)
+	if len(domains) > maxDomains && r.FormValue("domains") != "all" {
+		page.MoreDomains, page.AllDomainsURL, domains = len(domains)-maxDomains, "/accounts?domains=all&"+r.URL.Query().Encode(), domains[:maxDomains]
 	}
-	page.Domains = search(page.Domains, query, "quota")
-	page.Domains = page.Domains[:min(len(page.Domains), maxDomains)]
-	page.Rows, page.Pager = paginate(found, r.URL)
-	name, err := parseAccountName(query, s.store.layout)
-	if err == nil && !slices.ContainsFunc(found, func(a accountRow) bool { return a.Name == name }) {
-		page.Unlisted = name
+	found := accountlist.Search(all.Accounts, query, accountlist.Order(page.Order))
+	rows, pager := paginate(found, r.URL)
+	page.Domains, page.Rows, page.Pager = newAccountRows(domains), newAccountRows(rows), pager
+	if accountlist.Exactly(found, query) < 0 {
+		s.explainAbsence(r, c, page, all.Accounts, query)
 	}
 	s.render(w, http.StatusOK, "accounts", page)
 }
 
-// search selects the accounts whose names contain every word of the query. An @ separates
-// words too, so that alice@example.org finds example.org/alice. Rows come largest first.
-// In every order, the account with exactly this path or address leads.
-func search(rows []accountRow, query, order string) (found []accountRow) {
-	words := strings.Fields(strings.ReplaceAll(strings.ToLower(query), "@", " "))
-	for _, a := range rows {
-		if !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(a.key, word) }) &&
-			(order != "quota" || a.Fullest() != nil) {
-			found = append(found, a)
-		}
+// explainAbsence calls an account removed only after it has looked, because the list may be filtered or old.
+func (s *server) explainAbsence(r *http.Request, c desk.Caller, page *accountsPage, all []accountlist.Row, query string) {
+	if i := accountlist.Exactly(all, query); i >= 0 {
+		page.Hidden = accountName(all[i].Name)
+		return
 	}
-	switch order {
-	case "name":
-		slices.SortFunc(found, func(a, b accountRow) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.Name, b.Name)) })
-	case "trash":
-		slices.SortStableFunc(found, func(a, b accountRow) int { return cmp.Compare(b.TrashBytes, a.TrashBytes) })
-	case "quota":
-		slices.SortFunc(found, func(a, b accountRow) int {
-			return cmp.Or(cmp.Compare(b.Fullest().Percent, a.Fullest().Percent), cmp.Compare(a.Name, b.Name))
-		})
+	if local, domain, isAddress := strings.Cut(query, "@"); isAddress && s.desk.Store.CheckDepth(account.Name(query)) != nil {
+		query = domain + "/" + local
 	}
-	if i := slices.IndexFunc(found, isExactly(strings.ToLower(query))); i > 0 {
-		exact := found[i]
-		copy(found[1:], found[:i])
-		found[0] = exact
+	if s.desk.Store.CheckDepth(account.Name(query)) != nil || !c.May(access.ViewUsage, query) {
+		return
 	}
-	return found
-}
-
-// isExactly returns a test for the account that a path or an address names, also in hashed homes.
-func isExactly(query string) func(accountRow) bool {
-	local, domain, isAddress := strings.Cut(query, "@")
-	return func(a accountRow) bool {
-		top, _, _ := strings.Cut(a.key, "/")
-		home := path.Base(a.key)
-		return a.key == query || isAddress && (home == query || top == domain && home == local)
+	switch _, err := c.Usage(r.Context(), query); {
+	case err == nil:
+		page.Hidden = accountName(query)
+	case errors.Is(err, objstore.NotFound) && c.May(access.ViewMail):
+		page.Unlisted = accountName(query)
 	}
 }

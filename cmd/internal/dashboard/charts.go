@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/internal/monitoring/top"
 )
 
@@ -40,7 +41,7 @@ func chartValues(l *top.Load) (ops, mean, p99 *float64) {
 	return &l.Ops, new(l.Mean.Seconds() * 1000), new(l.P99.Seconds() * 1000)
 }
 
-func (s *server) charts(w http.ResponseWriter, _ *http.Request) {
+func (s *server) charts(w http.ResponseWriter, _ *http.Request, _ desk.Caller) {
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(chartsOf(s.poller.current(time.Now()))); err != nil {
 		s.log.Debug("cannot send the charts", "err", err)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/mon/monapi"
 )
 
@@ -15,9 +16,9 @@ type clientsPage struct {
 	Err     error
 }
 
-func (s *server) clients(w http.ResponseWriter, r *http.Request) {
+func (s *server) clients(w http.ResponseWriter, r *http.Request, c desk.Caller) {
 	snap := s.poller.current(time.Now())
-	page := &clientsPage{frame: s.frameOf(snap, "Clients")}
+	page := &clientsPage{frame: s.frameOf(c, snap, "Clients")}
 	if s.store.admin.SingleNode() {
 		own := monapi.ClientInfo{Name: "local", Program: monapi.Program{Kind: monapi.MountClient, Place: s.store.point}}
 		own.Host, page.Err = os.Hostname()

@@ -2,7 +2,8 @@
 //
 // One goroutine polls the store through the calls that the command line uses, and
 // publishes immutable snapshots. Handlers render pages from the latest snapshot. Only
-// the account pages, the Top page and the list of clients send requests of their own.
+// the Top page and the list of clients send requests of their own. The account pages go
+// through package desk, as does the JSON API in package api.
 package dashboard
 
 import (
@@ -19,9 +20,11 @@ import (
 	"sync"
 	"time"
 
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/internal/frontend/httplog"
 	"pillarbox/internal/host/datadir"
 	"pillarbox/internal/host/service"
+	"pillarbox/internal/ops/account"
 	"pillarbox/objstore/fault"
 )
 
@@ -37,6 +40,10 @@ type Options struct {
 	StateDir        string
 	TokenFile       string // "" for the file "token" in StateDir
 	Interval        time.Duration
+
+	DovecotConf string
+	// Backups returns the location and the key file that this host's settings give for the mount, or "".
+	Backups func() (from, keyFile string, _ error)
 
 	Log    *slog.Logger
 	Waiter *service.Waiter // nil to fail if the mount is not up
@@ -110,7 +117,15 @@ func Run(ctx context.Context, opt Options) (err error) {
 	defer work.wait()
 	defer cancel()
 	p := &poller{store: st, history: past, interval: opt.Interval, log: opt.Log}
-	s, err := newServer(opt, st, p, work, token)
+	d, err := desk.Open(ctx, desk.Config{
+		Store: account.Store{Point: st.point, Layout: st.layout, DovecotConf: opt.DovecotConf}, Monitors: st.admin.Command,
+		Backups: opt.Backups, JobDir: dir.File("jobs-" + st.fsid), Go: work.start, Log: opt.Log,
+	})
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	s, err := newServer(opt, st, p, d, token)
 	if err != nil {
 		return err
 	}
@@ -185,13 +200,4 @@ func (b *background) wait() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tasks.Wait()
-}
-
-// await waits until done is closed, but no longer than a user should wait for a page.
-func await(ctx context.Context, done <-chan struct{}) {
-	select {
-	case <-done:
-	case <-ctx.Done():
-	case <-time.After(2 * time.Second):
-	}
 }

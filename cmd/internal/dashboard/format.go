@@ -25,6 +25,7 @@ func templateFuncs() template.FuncMap {
 		"failure": func(err error) string { return sentence(terminal.Escape(terminal.OneLine(err))) },
 
 		"size":      humanize.IBytes,
+		"change":    change,
 		"number":    func(n uint64) string { return humanize.Comma(int64(n)) },
 		"plural":    plural,
 		"sentence":  sentence,
@@ -39,6 +40,17 @@ func templateFuncs() template.FuncMap {
 
 func plural(n int, noun string) string {
 	return humanize.Comma(int64(n)) + " " + words.Word(n, noun, noun+"s")
+}
+
+// change prints a difference of sizes with its sign.
+func change(bytes int64) string {
+	switch {
+	case bytes < 0:
+		return "−" + humanize.IBytes(uint64(-bytes))
+	case bytes > 0:
+		return "+" + humanize.IBytes(uint64(bytes))
+	}
+	return "0 B"
 }
 
 // sentence capitalizes the first letter.

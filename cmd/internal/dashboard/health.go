@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"time"
 
+	"pillarbox/cmd/internal/dashboard/api/apiv1"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/monitoring/health"
+	"pillarbox/internal/ops/access"
 	"pillarbox/mon/monapi"
 	"pillarbox/objstore"
 )
@@ -38,6 +41,8 @@ type problem struct {
 type healthView struct {
 	Tone     tone
 	Problems []problem // the most urgent first
+
+	verdict string // stands for the problems that a token may not see
 }
 
 // Verdict says in one sentence what the problems mean for mail.
@@ -46,6 +51,8 @@ func (h healthView) Verdict() string {
 		return slices.ContainsFunc(h.Problems, func(p problem) bool { return slices.Contains(codes, p.Code) })
 	}
 	switch {
+	case h.verdict != "":
+		return h.verdict
 	case h.Tone == toneOK:
 		return "All health checks pass."
 	case has(monapi.CodeDamage, "POOL_DAMAGED", "PG_INCONSISTENT"):
@@ -60,6 +67,34 @@ func (h healthView) Verdict() string {
 		return "The off-site copy lacks some mail."
 	}
 	return "No check reports missing copies, but the store needs attention."
+}
+
+// healthFor is healthOf for a token. One with domains gets only the tone and the verdict.
+func healthFor(g access.Grant, r reading, singleNode bool) healthView {
+	if g.May(access.ViewStore) {
+		return healthOf(&r, singleNode)
+	}
+	visible := func(checks []monapi.HealthCheck) []monapi.HealthCheck {
+		return slices.DeleteFunc(slices.Clone(checks), func(c monapi.HealthCheck) bool { return !g.SeesCheck(c) })
+	}
+	if r.status != nil {
+		r.status = &monapi.Status{Checks: visible(r.status.Checks)}
+	}
+	r.mountChecks = visible(r.mountChecks)
+	h := healthOf(&r, singleNode)
+	if h.Tone == toneOK {
+		return healthView{Tone: toneOK, verdict: "The store is working."}
+	}
+	return healthView{Tone: h.Tone, verdict: h.Verdict()}
+}
+
+func (s *server) apiHealth(g access.Grant) apiv1.Health {
+	h := healthFor(g, s.poller.current(time.Now()).reading, s.store.admin.SingleNode())
+	health := apiv1.Health{Status: apiv1.HealthStatus(h.Tone), Summary: h.Verdict()}
+	for _, p := range h.Problems {
+		health.Problems = append(health.Problems, apiv1.Problem{Code: p.Code, Summary: p.Summary, Detail: p.Detail})
+	}
+	return health
 }
 
 // healthOf is OK only if every source has responded and none reports a problem.
@@ -105,5 +140,5 @@ func healthOf(r *reading, singleNode bool) healthView {
 		return healthView{Tone: toneOK}
 	}
 	slices.SortStableFunc(list, func(a, b problem) int { return b.Tone.rank() - a.Tone.rank() })
-	return healthView{list[0].Tone, list}
+	return healthView{Tone: list[0].Tone, Problems: list}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/mon/monapi"
 )
 
@@ -41,9 +42,9 @@ type monitorRow struct {
 	Up         bool
 }
 
-func (s *server) hosts(w http.ResponseWriter, _ *http.Request) {
+func (s *server) hosts(w http.ResponseWriter, _ *http.Request, c desk.Caller) {
 	snap := s.poller.current(time.Now())
-	page := &hostsPage{frame: s.frameOf(snap, "Hosts"), Known: snap.status != nil}
+	page := &hostsPage{frame: s.frameOf(c, snap, "Hosts"), Known: snap.status != nil}
 	if st := snap.status; st != nil {
 		page.Hosts = hostsOf(st)
 		for _, m := range st.Mons {

@@ -4,24 +4,44 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 )
 
 func TestSessionsEnd(t *testing.T) {
-	s := newSessions("the token", "id", false)
-	if s.begin("", testTime) != nil || s.begin("the token ", testTime) != nil {
-		t.Error("a wrong token began a session")
+	s := newSessions("id", false)
+	logIn := func(token string, at time.Time) *http.Request {
+		r := &http.Request{Header: http.Header{}}
+		r.AddCookie(s.begin(token, at))
+		return r
 	}
-	r := &http.Request{Header: http.Header{}}
-	r.AddCookie(s.begin("the token", testTime))
-	if !s.valid(r, testTime.Add(sessionLifetime-time.Second)) || s.valid(r, testTime.Add(sessionLifetime)) {
+	r := logIn("hash", testTime)
+	if s.tokenOf(r, testTime.Add(sessionLifetime-time.Second)) != "hash" || s.tokenOf(r, testTime.Add(sessionLifetime)) != "" {
 		t.Error("the session does not last for its lifetime")
 	}
-	if s.end(r); s.valid(r, testTime) {
+	if s.end(r); s.tokenOf(r, testTime) != "" {
 		t.Error("the session is valid after the logout")
 	}
+	first, other := logIn("hash", testTime), logIn("other", testTime)
+	for range maxSessions {
+		logIn("hash", testTime.Add(time.Second))
+	}
+	if s.tokenOf(first, testTime) != "" || s.tokenOf(other, testTime) != "other" {
+		t.Error("too many logins do not end exactly the token's oldest")
+	}
+}
+
+func FuzzLoginStaysOnTheDashboard(f *testing.F) {
+	for _, link := range []string{"//other.example/account", "https://other.example/top", `/\other.example`, "/account?name=a/b%0d%0a", "javascript:x", ""} {
+		f.Add(link)
+	}
+	f.Fuzz(func(t *testing.T, link string) {
+		if page := ownPage(link); !regexp.MustCompile(`^/([a-z]+(/found)?(\?[\w%&=+.~-]*)?)?$`).MatchString(page) {
+			t.Errorf("%q leads to %q", link, page)
+		}
+	})
 }
 
 func TestTokenFile(t *testing.T) {

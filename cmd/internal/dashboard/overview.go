@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -9,8 +10,10 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/internal/core/terminal"
+	"pillarbox/internal/ops/access"
 	"pillarbox/mon/healthcode"
 	"pillarbox/mon/monapi"
 	"pillarbox/objstore"
@@ -50,13 +53,15 @@ type overviewPage struct {
 	Cards      []card
 }
 
-func (s *server) overview(w http.ResponseWriter, _ *http.Request) {
+func (s *server) overview(w http.ResponseWriter, _ *http.Request, c desk.Caller) {
 	now := time.Now()
 	snap := s.poller.current(now)
-	s.render(w, http.StatusOK, "overview", &overviewPage{
-		frame: s.frameOf(snap, "Overview"), Redundancy: describeRedundancy(snap.status, s.store.admin.SingleNode()), Reading: describeAge(snap.time, now),
-		Cards: append([]card{capacityCard(snap.status), growthCard(snap, now), recoveryCard(snap), backupCard(snap, now)}, siteCards(snap.status)...),
-	})
+	page := &overviewPage{frame: s.frameOf(c, snap, "Overview"), Reading: describeAge(snap.time, now)}
+	if c.May(access.ViewStore) {
+		page.Redundancy = describeRedundancy(snap.status, s.store.admin.SingleNode())
+		page.Cards = append([]card{capacityCard(snap.status), growthCard(snap, now), recoveryCard(snap), backupCard(snap, now)}, siteCards(snap.status)...)
+	}
+	s.render(w, http.StatusOK, "overview", page)
 }
 
 func describeAge(reading, now time.Time) string {
@@ -136,10 +141,13 @@ func growthCard(snap *snapshot, now time.Time) card {
 	case summary.Growing:
 		left := f.NearFullAt.Sub(now)
 		c.Value = "In " + roughly(left)
-		c.Lines = []string{trend, fmt.Sprintf("The fullest disk reaches %s around %s.", limit, f.NearFullAt.Format("2 Jan 2006"))}
+		c.Lines = []string{trend, fmt.Sprintf("The fullest disk reaches %s around %s.", limit, f.NearFullAt.Local().Format("2 Jan 2006"))}
 		if left < soonDays*day {
 			c.Tone = toneWarn
 		}
+	}
+	if !f.FullAt.IsZero() {
+		c.Lines = append(c.Lines, "It is full around "+f.FullAt.Local().Format("2 Jan 2006")+".")
 	}
 	return c
 }
@@ -190,16 +198,25 @@ func backupCard(snap *snapshot, now time.Time) card {
 			c.Tone, c.Lines = toneError, append(c.Lines, "It lacks "+plural(b.Unreadable, "damaged chunk")+".")
 		}
 	}
-	for _, p := range healthOf(&snap.reading, false).Problems {
-		if strings.HasPrefix(p.Code, "BACKUP_") || p.Code == string(healthcode.KeyNoCopy) {
-			c.Lines = append(c.Lines, sentence(p.Summary)+".")
-			if c.Tone != toneError {
-				c.Tone = p.Tone
-			}
+	problems := backupProblems(&snap.reading)
+	if snap.status == nil { // the monitors have the record of failures
+		problems = snap.backupProblems
+		c.Tone, c.Lines = cmp.Or(c.Tone, toneUnknown), append(c.Lines, "Whether a backup has failed since cannot be read.")
+	}
+	for _, p := range problems {
+		c.Lines = append(c.Lines, sentence(p.Summary)+".")
+		if c.Tone != toneError {
+			c.Tone = p.Tone
 		}
 	}
 	c.Lines = append(c.Lines, "Log shipping: "+shippingState(&snap.reading)+".")
 	return c
+}
+
+func backupProblems(r *reading) []problem {
+	return slices.DeleteFunc(healthOf(r, false).Problems, func(p problem) bool {
+		return !strings.HasPrefix(p.Code, "BACKUP_") && p.Code != string(healthcode.KeyNoCopy)
+	})
 }
 
 // maxBackupAge is the admin's maximum age, or else oldBackup. st may be nil.

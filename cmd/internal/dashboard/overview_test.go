@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"pillarbox/internal/ops/access"
 	"pillarbox/internal/ops/adminapi"
 	"pillarbox/mon/monapi"
 	"pillarbox/objstore"
@@ -158,7 +159,7 @@ func TestBackupAge(t *testing.T) {
 		{&adminapi.BackupReport{Time: testTime.Add(-3 * day)}, "3 days ago", toneWarn},
 		{&adminapi.BackupReport{Time: testTime, Unreadable: 1}, "Just now", toneError},
 	} {
-		if got := backupCard(&snapshot{reading: reading{time: testTime, backup: c.backup}}, testTime); got.Value != c.value || got.Tone != c.tone {
+		if got := backupCard(&snapshot{reading: reading{time: testTime, status: &monapi.Status{}, backup: c.backup}}, testTime); got.Value != c.value || got.Tone != c.tone {
 			t.Errorf("%+v, want %q in tone %q", got, c.value, c.tone)
 		}
 	}
@@ -184,5 +185,32 @@ func TestBackupCardShowsFailure(t *testing.T) {
 	r := reading{time: testTime, status: st, backup: &adminapi.BackupReport{Time: testTime.Add(-time.Hour)}}
 	if got := backupCard(&snapshot{reading: r}, testTime); got.Tone != toneWarn || !slices.Contains(got.Lines, "The last backup job has failed.") {
 		t.Errorf("after a failure: %+v", got)
+	}
+}
+
+func TestBackupCardWithoutMonitors(t *testing.T) {
+	failed := &monapi.Status{Checks: []monapi.HealthCheck{{Code: "BACKUP_FAILED", Severity: monapi.HealthWarn, Summary: "the last backup job has failed"}}}
+	backup := &adminapi.BackupReport{Time: testTime.Add(-time.Hour)}
+	for last, want := range map[*monapi.Status]tone{failed: toneWarn, {}: toneUnknown} {
+		snap := new(snapshot).advance(&reading{time: testTime, status: last, backup: backup})
+		for range 2 {
+			snap = snap.advance(&reading{time: testTime, statusErr: objstore.Unavailable, backup: backup})
+		}
+		if got := backupCard(snap, testTime); got.Tone != want || slices.Contains(got.Lines, "The last backup job has failed.") != (last == failed) {
+			t.Errorf("after the checks %v, the card is %+v", last.Checks, got)
+		}
+	}
+}
+
+func TestDomainsSeeOnlyTheVerdict(t *testing.T) {
+	g := access.Grant{AccessToken: monapi.AccessToken{Role: monapi.RoleAdmin, Domains: []string{"a.example"}}}
+	for code, want := range map[string]tone{"QUOTA_NEARFULL": toneOK, "OSD_DOWN": toneWarn} {
+		st := &monapi.Status{Checks: []monapi.HealthCheck{{Code: code, Severity: monapi.HealthWarn, Detail: []string{"/b.example"}}}}
+		if h := healthFor(g, reading{status: st}, false); h.Tone != want || len(h.Problems) > 0 || len(st.Checks) != 1 {
+			t.Errorf("with %s, the health is %+v", code, h)
+		}
+	}
+	if h := healthFor(g, reading{}, false); h.Tone != toneUnknown {
+		t.Errorf("without a reading, the health is %+v", h)
 	}
 }

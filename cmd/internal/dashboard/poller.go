@@ -21,6 +21,8 @@ type snapshot struct {
 	activity []activityPoint      // oldest first
 	usage    []monapi.SpaceSample // oldest first
 	recovery recoveryState
+
+	backupProblems []problem // of the last reading that had the store's status
 }
 
 type activityPoint struct {
@@ -80,7 +82,7 @@ func (p *poller) current(now time.Time) *snapshot {
 
 // advance returns the snapshot that follows s.
 func (s *snapshot) advance(r *reading) *snapshot {
-	next := &snapshot{reading: *r, activity: s.activity}
+	next := &snapshot{reading: *r, activity: s.activity, backupProblems: s.backupProblems}
 	for len(next.activity) > 0 && r.time.Sub(next.activity[0].time) > activitySpan {
 		next.activity = next.activity[1:]
 	}
@@ -98,7 +100,7 @@ func (s *snapshot) advance(r *reading) *snapshot {
 		if s.status != nil && now.Moved > s.recovery.Moved {
 			now.rate = float64(now.Moved-s.recovery.Moved) / r.time.Sub(s.time).Seconds()
 		}
-		next.recovery = now
+		next.recovery, next.backupProblems = now, backupProblems(r)
 	}
 	return next
 }

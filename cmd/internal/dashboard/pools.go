@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/cmd/internal/summary"
 	"pillarbox/objstore"
 )
@@ -20,9 +21,9 @@ type poolRow struct {
 	Space      summary.PoolSpace
 }
 
-func (s *server) pools(w http.ResponseWriter, _ *http.Request) {
+func (s *server) pools(w http.ResponseWriter, _ *http.Request, c desk.Caller) {
 	snap := s.poller.current(time.Now())
-	page := &poolsPage{frame: s.frameOf(snap, "Pools")}
+	page := &poolsPage{frame: s.frameOf(c, snap, "Pools")}
 	if st := snap.status; st != nil {
 		cm := summary.MapOf(st)
 		for i, space := range summary.SpaceOf(st).Pools {

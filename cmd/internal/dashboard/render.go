@@ -11,7 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/internal/host/version"
+	"pillarbox/internal/ops/access"
 )
 
 //go:embed templates
@@ -24,6 +26,8 @@ type frame struct {
 	Refresh time.Duration // how often the browser fetches the page's live parts
 	Health  healthView
 
+	Token access.Grant
+
 	FSID, Version string
 	SingleNode    bool
 }
@@ -33,10 +37,11 @@ func (f *frame) layout() *frame { return f }
 // page is the data of a template.
 type page interface{ layout() *frame }
 
-func (s *server) frameOf(snap *snapshot, section string) frame {
+func (s *server) frameOf(c desk.Caller, snap *snapshot, section string) frame {
 	return frame{
-		Title: section, Section: section, Refresh: max(s.poller.interval, time.Second), Health: healthOf(&snap.reading, s.store.admin.SingleNode()),
-		FSID: s.store.fsid, Version: version.String(), SingleNode: s.store.admin.SingleNode(),
+		Title: section, Section: section, Refresh: max(s.poller.interval, time.Second), Health: healthFor(c.Grant, snap.reading, s.store.admin.SingleNode()),
+		Token: c.Grant,
+		FSID:  s.store.fsid, Version: version.String(), SingleNode: s.store.admin.SingleNode(),
 	}
 }
 
@@ -48,7 +53,7 @@ func parsePages() (map[string]*template.Template, error) {
 	}
 	pages := map[string]*template.Template{}
 	for _, file := range files {
-		t, err := template.New("layout.html").Funcs(templateFuncs()).ParseFS(templateFiles, "templates/layout.html", file)
+		t, err := template.New("layout.html").Funcs(templateFuncs()).ParseFS(templateFiles, "templates/layout.html", "templates/parts/*.html", file)
 		if err != nil {
 			return nil, fmt.Errorf("parse %s: %w", file, err)
 		}
@@ -74,6 +79,7 @@ type errorPage struct {
 	Err error
 }
 
-func (s *server) refuse(w http.ResponseWriter, status int, err error) {
-	s.render(w, status, "error", &errorPage{s.frameOf(s.poller.current(time.Now()), "Accounts"), err})
+func (s *server) refuse(w http.ResponseWriter, c desk.Caller, err error) {
+	status, _ := desk.Classify(err)
+	s.render(w, status, "error", &errorPage{s.frameOf(c, s.poller.current(time.Now()), "Accounts"), err})
 }

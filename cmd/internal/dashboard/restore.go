@@ -1,29 +1,26 @@
 package dashboard
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"maps"
 	"net/http"
 	"net/url"
-	"slices"
+	"reflect"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
-	"pillarbox/internal/core/terminal"
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/internal/mailrestore/merge"
-	"pillarbox/internal/mailrestore/trash"
-	"pillarbox/internal/ops/adminapi"
+	"pillarbox/internal/ops/job"
+	"pillarbox/internal/ops/lostmail"
+	"pillarbox/objstore/fault"
 )
 
 const (
 	outcomeLifetime = 10 * time.Minute // on the account's page
 	doubleClick     = 5 * time.Second  // in which the same button repeats no restore that has succeeded
-	maxFailures     = 20               // that the page lists
+	patience        = 2 * time.Second  // of a user who waits for a page
 )
 
 // selection is the part of an account's trash that a button restores.
@@ -32,8 +29,6 @@ type selection struct {
 	path    string // below the account; "" for all of it
 	shallow bool   // without subfolders
 	period  merge.Period
-
-	withoutFlags bool // see merge.RestoreOptions
 }
 
 func (s selection) url() string {
@@ -43,9 +38,6 @@ func (s selection) url() string {
 			query.Set(key, t.UTC().Format(time.RFC3339Nano))
 		}
 	}
-	if s.withoutFlags {
-		query.Set("without-flags", "true")
-	}
 	return "/account/restore?" + query.Encode()
 }
 
@@ -54,7 +46,7 @@ func parseSelection(account accountName, rawQuery string) (selection, error) {
 	if err != nil {
 		return selection{}, err
 	}
-	s := selection{account: account, path: query.Get("path"), shallow: query.Get("shallow") == "true", withoutFlags: query.Get("without-flags") == "true"}
+	s := selection{account: account, path: query.Get("path"), shallow: query.Get("shallow") == "true"}
 	for key, t := range map[string]*time.Time{"since": &s.period.Since, "until": &s.period.Until} {
 		if !query.Has(key) {
 			continue
@@ -66,133 +58,111 @@ func parseSelection(account accountName, rawQuery string) (selection, error) {
 	return s, nil
 }
 
-func (s *server) restore(w http.ResponseWriter, r *http.Request, name accountName) {
+// parseRestoration reads what a button restores: an earlier job's selection again, messages of a search,
+// a whole account, or a part of the trash.
+func parseRestoration(r *http.Request, c desk.Caller, name accountName) (desk.Restoration, error) {
+	if err := r.ParseForm(); err != nil {
+		return desk.Restoration{}, err
+	}
+	switch query := r.URL.Query(); {
+	case query.Has("repeat"):
+		earlier, err := c.Job(r.Context(), query.Get("repeat"), 0)
+		again, known := earlier.Request.(desk.Restoration)
+		if err != nil || !known || earlier.Account != string(name) {
+			return again, errors.New("the earlier restore is no longer known; select the mail again")
+		}
+		return again, nil
+	case query.Has("search"):
+		found := desk.Restoration{Search: query.Get("search"), Folder: r.PostForm.Get("folder")}
+		i, err := strconv.Atoi(r.PostForm.Get("message"))
+		switch {
+		case found.Search == "" || err != nil && !r.PostForm.Has("all"):
+			return found, errors.New("the form names no message")
+		case err == nil:
+			found.Messages = []int{i}
+		}
+		return found, nil
+	case query.Has("whole"):
+		return desk.Restoration{}, nil
+	}
 	sel, err := parseSelection(name, r.URL.RawQuery)
-	var m *trash.Mount
-	if err == nil {
-		m, err = s.store.openPath(name, sel.path)
-	}
+	return desk.Restoration{Trash: &lostmail.TrashPart{Period: sel.period, Shallow: sel.shallow}, Below: sel.path}, err
+}
+
+func (s *server) restore(w http.ResponseWriter, r *http.Request, c desk.Caller, name accountName) {
+	what, err := parseRestoration(r, c, name)
 	if err != nil {
-		s.refuse(w, http.StatusBadRequest, err)
+		s.refuse(w, c, fault.Usage.Errorf("%w", err))
 		return
 	}
-	done, err := s.restores.start(m, sel, actorOf(r))
-	if err != nil {
-		s.refuse(w, http.StatusConflict, err)
-		return
+	what.SameOwner = what.SameOwner || r.URL.Query().Get("same-owner") == "true"
+	what.WithoutFlags = what.WithoutFlags || r.URL.Query().Get("without-flags") == "true"
+	if last := lastRestore(c, name, ""); last == nil || !last.answers(what) {
+		started, err := c.Restore(r.Context(), string(name), what)
+		if err == nil {
+			_, err = c.Job(r.Context(), started.ID, patience)
+		}
+		if err != nil {
+			s.refuse(w, c, err)
+			return
+		}
 	}
-	await(r.Context(), done)
-	s.index.invalidate()
-	http.Redirect(w, r, name.URL()+periodQuery(r.URL), http.StatusSeeOther)
+	back := name.URL()
+	if what.Search != "" {
+		back = foundURL(name, what.Search)
+	}
+	http.Redirect(w, r, back+placeQuery(r.URL), http.StatusSeeOther)
 }
 
 // restoreStatus is the progress or the outcome of a restore.
 type restoreStatus struct {
-	sel  selection
-	done chan struct{} // closed when it has ended
-
-	Running     bool
-	Done, Total int64 // files
-
-	Ended                      time.Time
-	Restored, Existing, Failed int
-	Notes                      []string
-	Failures                   []merge.Item // the first ones
-	LostFlags                  int          // the restored messages that may lack flags or keywords, unless the admin has accepted that
-	Err                        error
+	desk.Job
+	lostmail.Outcome
+	place string // see placeQuery
 }
 
-// answers reports whether a request for sel only repeats this restore.
-func (s *restoreStatus) answers(sel selection) bool {
-	succeeded := s.Err == nil && s.Failed == 0
-	return s.sel == sel && (s.Running || succeeded && time.Since(s.Ended) < doubleClick)
-}
-
-// WithoutFlagsURL repeats a restore that has refused to lose keywords, and accepts the loss. For any other, it is "".
-func (s restoreStatus) WithoutFlagsURL() string {
-	if !slices.ContainsFunc(s.Failures, func(it merge.Item) bool { return errors.Is(it.Cause, merge.ErrUnnamedKeywords) }) {
-		return ""
-	}
-	s.sel.withoutFlags = true
-	return s.sel.url()
-}
-
-// Progress is the gauge of a running restore.
-func (s restoreStatus) Progress() *bar {
-	return &bar{Percent: 100 * float64(s.Done) / float64(max(s.Total, 1))}
-}
-
-// restores runs restores in the background, one at a time for each account, so that
-// they continue when the browser leaves.
-type restores struct {
-	work *background
-	log  *slog.Logger
-
-	mu        sync.Mutex
-	byAccount map[accountName]*restoreStatus
-}
-
-// start takes over m. The channel is closed when the restore has ended.
-func (r *restores) start(m *trash.Mount, sel selection, actor string) (<-chan struct{}, error) {
-	done := make(chan struct{})
-	status := &restoreStatus{sel: sel, done: done, Running: true}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch last := r.byAccount[sel.account]; {
-	case last != nil && last.answers(sel):
-		m.Close()
-		return last.done, nil
-	case last != nil && last.Running:
-		m.Close()
-		return nil, errors.New("another restore is running in this account; wait until it has ended")
-	}
-	r.byAccount[sel.account] = status
-	r.work.start(func(ctx context.Context) {
-		defer close(done)
-		defer m.Close()
-		result, err := m.Restore(adminapi.WithActor(ctx, actor), merge.RestoreOptions{
-			Period: sel.period, Shallow: sel.shallow, WithoutFlags: sel.withoutFlags,
-			Progress: func(done, total int64) {
-				r.mu.Lock()
-				defer r.mu.Unlock()
-				status.Done, status.Total = done, total
-			},
-		})
-		r.log.Info("restored from the trash", "path", m.Path, "files", len(result.Restored), "failed", len(result.Failed), "by", actor, "err", err)
-		lost, onlyFlags := errors.AsType[merge.LostFlagsError](err)
-		if onlyFlags {
-			err = nil
+// lastRestore describes the token's running or recent restore in an account, or returns nil.
+func lastRestore(c desk.Caller, name accountName, place string) *restoreStatus {
+	jobs, _ := c.Jobs() // a refused token has none to show
+	for _, j := range jobs {
+		if j.Kind != desk.KindRestore || j.Account != string(name) {
+			continue
 		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		*status = restoreStatus{
-			sel: sel, done: done, LostFlags: int(lost),
-			Ended: time.Now(), Restored: len(result.Restored), Existing: len(result.Existing), Failed: len(result.Failed),
-			Failures: result.Failed[:min(len(result.Failed), maxFailures)], Notes: append(result.Notes, otherFileNotes(result.Other)...), Err: err,
+		s := &restoreStatus{Job: j, place: place}
+		if j.Result.Restore != nil {
+			s.Outcome = *j.Result.Restore
 		}
-	})
-	return done, nil
-}
-
-// status describes an account's running or recent restore, or returns nil.
-func (r *restores) status(name accountName) *restoreStatus {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	maps.DeleteFunc(r.byAccount, func(_ accountName, s *restoreStatus) bool { return !s.Running && time.Since(s.Ended) > outcomeLifetime })
-	if s := r.byAccount[name]; s != nil {
-		return new(*s)
+		if s.Running() || time.Since(j.Ended) < outcomeLifetime {
+			return s
+		}
 	}
 	return nil
 }
 
-// otherFileNotes names the first files that a restore left out because they are not mail.
-func otherFileNotes(files []merge.Item) []string {
-	if len(files) == 0 {
-		return nil
-	}
-	var names []string
-	for _, it := range files[:min(len(files), maxFailures)] {
-		names = append(names, terminal.Quote(it.Name))
-	}
-	return []string{fmt.Sprintf("Files that are not mail stay in the trash (%d), including %s. Restore each with its own button.", len(files), strings.Join(names, ", "))}
+// answers reports whether a request only repeats this restore, which has just succeeded.
+func (s restoreStatus) answers(what desk.Restoration) bool {
+	return s.State == job.Done && time.Since(s.Ended) < doubleClick && reflect.DeepEqual(s.Request, what)
 }
+
+// Running reports whether the restore has not ended.
+func (s restoreStatus) Running() bool { return s.State == job.Running }
+
+// Stopped returns why the restore has not run to its end, or "".
+func (s restoreStatus) Stopped() string {
+	if strings.HasPrefix(s.Error, lostmail.ErrIncomplete.Error()) {
+		return ""
+	}
+	return s.Error
+}
+
+// RepeatURL repeats the restore with an option.
+func (s restoreStatus) RepeatURL(option string) string {
+	return accountName(s.Account).Route("/restore") + "&repeat=" + s.ID + "&" + option + "=true" + s.place
+}
+
+func progressOf(j desk.Job) *bar {
+	return &bar{Percent: 100 * float64(j.Done) / float64(max(j.Total, 1))}
+}
+
+// Progress is the gauge of a running restore.
+func (s restoreStatus) Progress() *bar { return progressOf(s.Job) }

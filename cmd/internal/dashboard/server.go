@@ -6,6 +6,10 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+
+	"pillarbox/cmd/internal/dashboard/api"
+	"pillarbox/cmd/internal/dashboard/desk"
+	"pillarbox/internal/ops/access"
 )
 
 //go:embed static
@@ -19,45 +23,47 @@ const maxForm = 16 << 10
 type server struct {
 	store    *store
 	poller   *poller
+	desk     *desk.Desk
+	tokens   *access.Authenticator
 	sessions *sessions
-	index    *accountIndex
-	restores *restores
 	pages    map[string]*template.Template
 	log      *slog.Logger
 }
 
-func newServer(opt Options, st *store, p *poller, work *background, token string) (*server, error) {
+func newServer(opt Options, st *store, p *poller, d *desk.Desk, token string) (*server, error) {
 	pages, err := parsePages()
 	return &server{
-		store: st, poller: p, pages: pages, log: opt.Log,
-		sessions: newSessions(token, st.fsid, opt.TLSCert != ""),
-		index:    &accountIndex{survey: st.accounts, work: work},
-		restores: &restores{work: work, log: opt.Log, byAccount: map[accountName]*restoreStatus{}},
+		store: st, poller: p, desk: d, pages: pages, log: opt.Log,
+		tokens: access.NewAuthenticator(st.admin.Command, token), sessions: newSessions(st.fsid, opt.TLSCert != ""),
 	}, err
 }
 
 // handler routes the requests. No GET request may change anything, because the
 // protection against CSRF covers only the other methods.
 func (s *server) handler() http.Handler {
-	private := http.NewServeMux()
-	private.HandleFunc("GET /{$}", s.overview)
-	private.HandleFunc("GET /charts.json", s.charts)
-	private.HandleFunc("GET /top", s.top)
-	private.HandleFunc("GET /hosts", s.hosts)
-	private.HandleFunc("GET /pools", s.pools)
-	private.HandleFunc("GET /clients", s.clients)
-	private.HandleFunc("GET /accounts", s.accounts)
-	private.HandleFunc("GET /account", s.withAccount(s.account))
-	private.HandleFunc("POST /account/quota", s.withAccount(s.setQuota))
-	private.HandleFunc("POST /account/restore", s.withAccount(s.restore))
-	private.HandleFunc("POST /logout", s.logout)
+	pages := http.NewServeMux()
+	pages.Handle("GET /static/", http.FileServerFS(staticFiles))
+	pages.HandleFunc("GET /login", s.loginForm)
+	pages.HandleFunc("POST /login", s.login)
+	pages.HandleFunc("POST /logout", s.logout)
 
-	public := http.NewServeMux()
-	public.Handle("GET /static/", http.FileServerFS(staticFiles))
-	public.HandleFunc("GET /login", s.loginForm)
-	public.HandleFunc("POST /login", s.login)
-	public.Handle("/", s.requireLogin(private))
-	return protect(http.MaxBytesHandler(http.NewCrossOriginProtection().Handler(public), maxForm))
+	pages.Handle("GET /{$}", s.loggedIn(access.ViewHealth, s.overview))
+	pages.Handle("GET /charts.json", s.loggedIn(access.ViewStore, s.charts))
+	pages.Handle("GET /top", s.loggedIn(access.ViewStore, s.top))
+	pages.Handle("GET /hosts", s.loggedIn(access.ViewStore, s.hosts))
+	pages.Handle("GET /pools", s.loggedIn(access.ViewStore, s.pools))
+	pages.Handle("GET /clients", s.loggedIn(access.ViewStore, s.clients))
+	pages.Handle("GET /accounts", s.loggedIn(access.ViewUsage, s.accounts))
+	pages.Handle("GET /account", s.loggedIn(access.ViewUsage, withAccount(s.account)))
+	pages.Handle("POST /account/quota", s.loggedIn(access.SetQuota, withAccount(s.setQuota)))
+	pages.Handle("POST /account/search", s.loggedIn(access.ViewMail, withAccount(s.search)))
+	pages.Handle("GET /account/found", s.loggedIn(access.ViewMail, withAccount(s.found)))
+	pages.Handle("POST /account/restore", s.loggedIn(access.RestoreMail, withAccount(s.restore)))
+
+	all := http.NewServeMux()
+	all.Handle("/api/", api.Server{Desk: s.desk, Tokens: s.tokens, Health: s.apiHealth, Log: s.log}.Handler())
+	all.Handle("/", http.MaxBytesHandler(pages, maxForm))
+	return protect(http.NewCrossOriginProtection().Handler(all))
 }
 
 // protect sets the security headers, and refuses DNS rebinding. With TLS, the

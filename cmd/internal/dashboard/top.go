@@ -7,7 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/internal/monitoring/top"
+	"pillarbox/objstore/fault"
 )
 
 const topRows = 10
@@ -27,14 +29,14 @@ func (*topPage) AccountURL(a top.Account) string {
 	return ""
 }
 
-func (s *server) top(w http.ResponseWriter, r *http.Request) {
+func (s *server) top(w http.ResponseWriter, r *http.Request, c desk.Caller) {
 	q := top.Query{Order: cmp.Or(top.Order(r.FormValue("sort")), top.ByOps), Rows: topRows}
 	if err := q.Check(); err != nil {
-		s.refuse(w, http.StatusBadRequest, err)
+		s.refuse(w, c, fault.Usage.Errorf("%w", err))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
 	defer cancel()
 	report, err := s.store.top.Read(ctx, q)
-	s.render(w, http.StatusOK, "top", &topPage{s.frameOf(s.poller.current(time.Now()), "Top"), q.Order, report, err})
+	s.render(w, http.StatusOK, "top", &topPage{s.frameOf(c, s.poller.current(time.Now()), "Top"), q.Order, report, err})
 }

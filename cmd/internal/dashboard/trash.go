@@ -3,7 +3,6 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -11,11 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"pillarbox/cmd/internal/admin"
-	"pillarbox/internal/core/maildir"
+	"pillarbox/cmd/internal/dashboard/desk"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mailrestore/merge"
-	"pillarbox/objstore"
+	"pillarbox/internal/ops/lostmail"
 )
 
 type trashView struct {
@@ -65,45 +63,44 @@ func periodOf(name accountName, at *url.URL, now time.Time) (p merge.Period, cho
 	return p, choices
 }
 
-// periodQuery returns the parameter of a URL that periodOf reads, to be appended to another URL.
-func periodQuery(at *url.URL) string {
-	if hours, err := strconv.Atoi(at.Query().Get("hours")); err == nil {
-		return "&hours=" + strconv.Itoa(hours)
+// placeQuery returns the parameters of a URL that select the trash's period and a page, to be appended to another URL.
+func placeQuery(at *url.URL) (query string) {
+	for _, key := range []string{"hours", "page"} {
+		if n, err := strconv.Atoi(at.Query().Get(key)); err == nil {
+			query += "&" + key + "=" + strconv.Itoa(n)
+		}
 	}
-	return ""
+	return query
 }
 
-func (s *store) readTrash(ctx context.Context, name accountName, at *url.URL) *trashView {
+func readTrash(ctx context.Context, c desk.Caller, name accountName, from *url.URL) *trashView {
 	v := &trashView{}
 	var period merge.Period
 	now := time.Now()
+	at := &url.URL{Path: "/account", RawQuery: "name=" + url.QueryEscape(string(name)) + placeQuery(from)}
 	period, v.Periods = periodOf(name, at, now)
-	m, err := s.openPath(name, "")
+	var shown []merge.Item
+	trash, err := c.Trash(ctx, string(name), period, func(all []merge.Item) []merge.Item {
+		slices.Reverse(all)
+		shown, v.Pager = paginate(all, at)
+		return shown
+	})
 	if err != nil {
 		return &trashView{Err: err}
 	}
-	defer m.Close()
-	settings, err := trashRules(ctx, m.Path)
-	if err != nil {
-		return &trashView{Err: err}
-	}
-	v.Retention = settings[0].Retention()
-	items, err := m.List(ctx, period, false)
-	if err != nil && !errors.Is(err, objstore.NotFound) {
-		return &trashView{Err: err}
-	} else if len(items) == 0 {
+	items := trash.Items
+	if v.Retention = trash.Retention; len(items) == 0 {
 		return v
 	}
-	slices.Reverse(items)
 	// A button restores only the files that the page counted. An OSD's clock may be ahead.
 	period.Until = slices.MaxFunc([]time.Time{now, items[0].Deleted}, time.Time.Compare)
-	relative := func(path string) string { return strings.TrimPrefix(strings.TrimPrefix(path, m.Path), "/") }
+	relative := func(path string) string { return strings.TrimPrefix(strings.TrimPrefix(path, trash.Path), "/") }
 	folders := map[string]*trashFolder{}
 	for _, it := range items {
 		f := folders[it.Folder]
 		if f == nil {
 			path := relative(it.Folder)
-			f = &trashFolder{Label: folderLabel(it), Path: path, Deleted: it.Deleted, RestoreURL: selection{account: name, path: path, shallow: true, period: period}.url() + periodQuery(at)}
+			f = &trashFolder{Label: folderLabel(it), Path: path, Deleted: it.Deleted, RestoreURL: selection{account: name, path: path, shallow: true, period: period}.url() + placeQuery(at)}
 			folders[it.Folder], v.Folders = f, append(v.Folders, f)
 		}
 		if isMessage(it) {
@@ -112,12 +109,10 @@ func (s *store) readTrash(ctx context.Context, name accountName, at *url.URL) *t
 		f.Files, f.Bytes, v.Bytes = f.Files+1, f.Bytes+it.Size, v.Bytes+it.Size
 	}
 	slices.SortFunc(v.Folders, func(a, b *trashFolder) int { return cmp.Compare(a.Path, b.Path) })
-	v.Files, v.RestoreURL = len(items), selection{account: name, period: period}.url()+periodQuery(at)
-	items, v.Pager = paginate(items, at)
-	merge.ReadHeaders(ctx, items)
-	for _, it := range items {
+	v.Files, v.RestoreURL = len(items), selection{account: name, period: period}.url()+placeQuery(at)
+	for _, it := range shown {
 		one := selection{account: name, path: relative(it.Path), period: merge.Period{Since: it.Deleted, Until: it.Deleted}}
-		v.Items = append(v.Items, trashItem{it, folders[it.Folder].Label, one.url() + periodQuery(at)})
+		v.Items = append(v.Items, trashItem{it, folders[it.Folder].Label, one.url() + placeQuery(at)})
 	}
 	return v
 }
@@ -126,21 +121,9 @@ func isMessage(it merge.Item) bool { return it.Folder != filepath.Dir(it.Path) }
 
 // folderLabel names an item's folder as a mail client does.
 func folderLabel(it merge.Item) string {
-	name, isSubfolder := strings.CutPrefix(filepath.Base(it.Folder), ".")
-	switch decoded, ok := maildir.DecodeName(name); {
-	case isSubfolder && ok:
-		name = strings.ReplaceAll(decoded, ".", "/")
-	case name == "Maildir" && isMessage(it):
-		name = "INBOX"
+	name := lostmail.FolderName(it.Folder)
+	if name == "INBOX" && !isMessage(it) && !it.File().HoldsMail() {
+		name = filepath.Base(it.Folder)
 	}
 	return terminal.Quote(name)
-}
-
-func trashRules(ctx context.Context, path string) ([]admin.TrashRule, error) {
-	s, err := admin.Open(admin.Selector{Path: path})
-	if err != nil {
-		return nil, err
-	}
-	rules, err := s.TrashRules(ctx)
-	return rules, errors.Join(err, s.Close())
 }

@@ -26,6 +26,7 @@ type RestoreOptions struct {
 	Except           []string  // directories whose entries stay in the trash
 	OverwrittenSince time.Time // if set, it replaces the Period for the earlier texts of overwritten mail
 	DryRun           bool
+	Only             func(*File) bool        // unless nil, it selects among the files, and no directory returns by itself
 	Headers          bool                    // a restored Item gets its sender and subject
 	DovecotConf      string                  // "" for the default configuration
 	Locks            []*os.File              // stay open in doveadm, which may outlive the command

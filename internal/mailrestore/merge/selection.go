@@ -64,10 +64,11 @@ type selection struct {
 	shallow bool
 	except  []string
 	edits   time.Time
+	only    func(*File) bool
 }
 
 func (r *Restore) selection() selection {
-	return selection{r.Period, r.Path, r.Shallow, r.Except, r.OverwrittenSince}
+	return selection{r.Period, r.Path, r.Shallow, r.Except, r.OverwrittenSince, r.Only}
 }
 
 func (s selection) skips(d *Dir) bool {
@@ -75,6 +76,9 @@ func (s selection) skips(d *Dir) bool {
 }
 
 func (s selection) hasFile(f *File) bool {
+	if s.only != nil && !s.only(f) {
+		return false
+	}
 	tooDeep := s.shallow && f.Item().Folder != s.path
 	atPath := f.Within(s.path) && !tooDeep && !s.skips(f.Dir)
 	if f.IsEarlierText && !s.edits.IsZero() {
@@ -85,7 +89,7 @@ func (s selection) hasFile(f *File) bool {
 
 func (s selection) hasDir(d *Dir) bool {
 	atPath := d.Within(s.path) && !s.shallow && !s.skips(d)
-	return atPath && s.Includes(d.Deleted)
+	return atPath && s.only == nil && s.Includes(d.Deleted)
 }
 
 // Selected returns the entries of the trash that the options ask for.

@@ -46,7 +46,9 @@ func (c *Comparison) PlanMerge(ctx context.Context, s *merge.Sequence, opt merge
 	}
 	var dirs []*merge.Dir
 	t := c.tree.Tree
-	if t.Files = c.missing; !opt.To.IsSet() && !c.inboxOnly {
+	if t.Files = c.missing; opt.Only != nil {
+		t.Files = slices.DeleteFunc(slices.Clone(c.missing), func(f *merge.File) bool { return !opt.Only(f) })
+	} else if !opt.To.IsSet() && !c.inboxOnly {
 		t.Files, dirs = append(c.missingOthers(ctx, r), c.missing...), c.missingDirs()
 	}
 	if err := c.tree.snapshot.Prefetch(ctx, bodiesOf(&t)); err != nil {

@@ -92,7 +92,7 @@ func (r *driver) restoreCluster(ctx context.Context, s *source, location pool.St
 func (r *driver) beginCluster(ctx context.Context, c *clusterSink, s *source) (err error) {
 	origin := site.Origin{
 		Source: s.id, Bytes: s.bytes, Map: originalMap(s.about), Session: s.about.Session, Users: s.about.S3, Backups: s.about.Backups, BackedUp: s.about.BackedUp,
-		Alerts:  restoredAlerts(s.about, r.opt.takesPool(s)),
+		Alerts: restoredAlerts(s.about, r.opt.takesPool(s)), Access: s.about.Access,
 		Shipped: s.found != nil, TakeOver: r.opt.Cluster.TakeOver, SingleNode: s.about.Layout != nil && s.about.Layout.OSDs == 0,
 	}
 	if origin.TakeOver { // it revokes the owner's ID

@@ -85,6 +85,9 @@ func (d *dboxMerge) merge(ctx context.Context, old []doveadm.Row) (err error) {
 		present -= len(changed)
 	}
 	d.report.Present += present
+	if d.Only != nil {
+		d.keepWanted(missing, d.Only)
+	}
 	if err := d.stageMail(ctx, missing); err != nil {
 		return err
 	}
@@ -129,7 +132,8 @@ func (p *dboxPlan) addFolders(ctx context.Context, old []doveadm.Row, missing ma
 				return p.byHand(fmt.Errorf("the directory of the folder %q has an unexpected name", f.name))
 			}
 		}
-		returnsEmpty := f.create && !filled[f.name] && mountpoint.Within(p.pathOf(f.name), p.selected)
+		isSelected := p.Only == nil && mountpoint.Within(p.pathOf(f.name), p.selected)
+		returnsEmpty := f.create && !filled[f.name] && isSelected
 		if len(f.messages) > 0 || returnsEmpty {
 			p.folders = append(p.folders, f)
 		}

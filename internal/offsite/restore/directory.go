@@ -187,6 +187,9 @@ func (r *driver) fill(ctx context.Context, d *datadir.Dir, s *source) (err error
 	if alerts := restoredAlerts(&about, r.opt.takesPool(s)); alerts != nil && r.opt.MirrorOf == "" {
 		err = errors.Join(err, monapi.AlertsRestore.Send(ctx, m.Sender(), *alerts))
 	}
+	if len(about.Access.Tokens) > 0 {
+		err = errors.Join(err, monapi.AccessRestore.Send(ctx, m.Sender(), about.Access))
+	}
 	if err := errors.Join(err, m.Users.KeepS3(ctx, about.S3), m.Offsite.AdoptBackups(ctx, &monapi.BackupStatus{BackupPolicy: about.Backups}), m.Close()); err != nil {
 		return err
 	}

@@ -38,6 +38,9 @@ type MergeTarget struct {
 	DovecotConf  string
 	OwnBackup    time.Time // that this command has written, if any
 	Rollback     *Rollback // may be nil
+
+	// Only, unless nil, selects the messages for an existing account by MissingMessage.Key.
+	Only func(key string) bool
 }
 
 // merger is one run of a merge.
@@ -299,6 +302,9 @@ func (m *merger) account(ctx context.Context, rd *reader, e rootEntry, s *snapsh
 	// In doubt, only an account that lacks nothing passes, as one does after its restore.
 	opt := m.options()
 	opt.Locks = locks
+	if m.Only != nil {
+		opt.Only = func(f *merge.File) bool { return m.Only(f.Key()) }
+	}
 	files, err := c.PlanMerge(ctx, m.seq, opt)
 	if err != nil {
 		return err

@@ -34,6 +34,8 @@ type About struct {
 
 	// Alerts has the destinations and their secrets. Like S3, it must not be printed.
 	Alerts json.RawMessage `json:"alerts,omitempty"`
+
+	Access monapi.AccessTokens `json:"access,omitzero"`
 }
 
 // AboutCache encodes About for the manifest. The shipper asks every few seconds,
@@ -75,6 +77,9 @@ func (c *AboutCache) refresh(ctx context.Context) error {
 	}
 	about.Backups, about.BackedUp = c.backups.BackupPolicy, c.backups.DefaultMaxAgeSeconds > 0
 	about.Alerts = c.readAlerts(ctx)
+	if about.Access, err = c.Users.AccessTokens(ctx); err != nil {
+		return err
+	}
 	rest, err := json.Marshal(about)
 	if err != nil {
 		return err

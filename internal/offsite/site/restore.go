@@ -27,6 +27,7 @@ type Origin struct {
 	Users   []monapi.S3User
 	Backups monapi.BackupPolicy
 	Alerts  *monapi.KeptAlerts // nil if the original had none
+	Access  monapi.AccessTokens
 
 	BackedUp bool  // see shipping.About
 	Bytes    int64 // a lower bound of its size
@@ -127,7 +128,7 @@ func (c *Cluster) BeginRestore(ctx context.Context, o Origin, layouts Layouts) (
 		}
 	}
 	since := c.Map().Site.Since
-	if err := errors.Join(c.setUsers(ctx, since, o.Users), c.openChunks(ctx), c.awaitSplits(ctx)); err != nil {
+	if err := errors.Join(c.setUsers(ctx, since, o.Users), c.setAccessTokens(ctx, o.Access), c.openChunks(ctx), c.awaitSplits(ctx)); err != nil {
 		return nil, err
 	}
 	r := &Restore{c: c, layout: c.Map()}

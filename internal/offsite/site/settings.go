@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 	"pillarbox/objstore"
 )
 
-// settingsCopier keeps the standby's pools, rules and S3 users equal to the primary's.
+// settingsCopier keeps the standby's pools, rules, S3 users and access tokens equal to the primary's.
 type settingsCopier struct {
 	layouts Layouts
 
@@ -20,7 +21,8 @@ type settingsCopier struct {
 	users  [2]string // their versions, likewise
 	seen   time.Time // when the primary's map was first read
 
-	refused time.Time // when the standby last refused the policy for backups
+	refused       time.Time // when the standby last refused the policy for backups
+	tokensRefused time.Time // likewise for the access tokens
 }
 
 // copy takes the time up to which the standby has the primary's mail.
@@ -50,7 +52,34 @@ func (c *settingsCopier) copy(ctx context.Context, from, to side, asOf time.Time
 			to.Log.Warn("cannot copy the maximum age of backups; retrying", "err", err)
 		}
 	}
+	if time.Since(c.tokensRefused) > time.Minute {
+		if err := copyAccessTokens(ctx, from, to); err != nil { // a standby of release 0.7 must still get the mail
+			c.tokensRefused = time.Now()
+			to.Log.Warn("cannot copy the access tokens; retrying", "err", err)
+		}
+	}
 	return c.copyUsers(ctx, from, to)
+}
+
+func copyAccessTokens(ctx context.Context, from, to side) error {
+	tokens, err := from.users().AccessTokens(ctx)
+	if err != nil {
+		return err
+	}
+	return to.setAccessTokens(ctx, tokens)
+}
+
+// setAccessTokens replaces the cluster's tokens, if they differ.
+func (c *Cluster) setAccessTokens(ctx context.Context, want monapi.AccessTokens) error {
+	have, err := c.users().AccessTokens(ctx)
+	if err != nil {
+		return err
+	}
+	if len(have.Tokens)+len(want.Tokens) == 0 || reflect.DeepEqual(have, want) {
+		return nil
+	}
+	_, err = call(ctx, c, monapi.AccessRestore, want)
+	return err
 }
 
 // copyBackupPolicy makes the standby's health expect backups after a promotion, as the primary's does.

@@ -4,6 +4,9 @@ package audit
 
 import "strings"
 
+// ActorVariable names the environment variable with which the dashboard attributes a command to a token.
+const ActorVariable = "PILLARBOX_ACTOR"
+
 // Command is the leading words of an entry, separated by spaces.
 type Command string
 
@@ -31,6 +34,15 @@ const (
 	Import       Command = "import"
 	Export       Command = "export"
 	Migrate      Command = "migrate"
+
+	AccountCreate Command = "account create"
+	AccountRename Command = "account rename"
+	AccountRemove Command = "account rm"
+
+	// These show mail to the holder of a token.
+	SearchMail     Command = "search mail"
+	ShowSubjects   Command = "show subjects"
+	DownloadExport Command = "download export"
 )
 
 // Words returns the words of an entry with the given arguments.

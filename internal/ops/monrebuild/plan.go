@@ -94,7 +94,9 @@ func Combine(s Sources) (*Plan, error) {
 		return nil, err
 	}
 	p.Lost = []Item{Certificates, Tokens}
-	p.Contents.BackedUp = s.Backup != nil && s.Backup.BackedUp
+	if s.Backup != nil {
+		p.Contents.BackedUp, p.Contents.Access = s.Backup.BackedUp, s.Backup.Access
+	}
 	switch {
 	case s.Monitor != nil:
 		*p.Contents = *s.Monitor
@@ -264,6 +266,7 @@ type Backup struct {
 	Map     *objstore.Map
 	S3      []monapi.S3User
 	Policy  monapi.BackupPolicy
+	Access  monapi.AccessTokens
 
 	BackedUp bool // false for shipped data of a store without backups
 }

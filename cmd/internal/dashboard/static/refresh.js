@@ -40,7 +40,7 @@
     try {
       const response = await fetch(source, { signal: AbortSignal.timeout(timeout) });
       if (response.redirected) {
-        location.assign("/login");
+        location.assign("/login?next=" + encodeURIComponent(location.pathname + location.search));
         return;
       }
       if (!response.ok) {
