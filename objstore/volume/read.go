@@ -185,20 +185,26 @@ func getXattr(v View, ino objstore.Ino, name string) ([]byte, error) {
 // maxXattrList is the size of the longest list that listxattr(2) can return.
 const maxXattrList = 64 << 10
 
+// maxRootXattrList applies to the store's root, which has a hidden attribute for each erasure. It fits into one response.
+const maxRootXattrList = 8 << 20
+
 // ListXattr returns the names of all extended attributes, sorted. Stale, TooBig.
 func ListXattr(v View, ino objstore.Ino) ([]string, error) {
 	var in inode
 	err := readInode(v, ino, &in)
 	var out []string
 	if err == nil && in.HasXattr {
-		size := 0
+		size, limit := 0, maxXattrList
+		if ino == objstore.VolumeRoot(objstore.RootVolume) {
+			limit = maxRootXattrList
+		}
 		err = v.Scan(appendInoKey(nil, kXattr, ino), nil, func(key, _ []byte) bool {
 			out = append(out, string(key[inoKeyLen:]))
 			size += len(key) - inoKeyLen + 1
-			return size <= maxXattrList
+			return size <= limit
 		})
-		if err == nil && size > maxXattrList {
-			err = fmt.Errorf("the names exceed %d bytes: %w", maxXattrList, objstore.TooBig)
+		if err == nil && size > limit {
+			err = fmt.Errorf("the names exceed %d bytes: %w", limit, objstore.TooBig)
 		}
 	}
 	if err != nil {

@@ -42,6 +42,18 @@ func (t Target) records(ctx context.Context) (ship.Erasures, error) {
 	return adminapi.Unpack(adminapi.Erasures.Call(ctx, t.process(), adminapi.None{}))
 }
 
+// maxRecords leaves room in the list of the root's attributes for the records of one more command.
+const maxRecords = 100_000
+
+// recordsWithRoom is records for a command that adds some.
+func (t Target) recordsWithRoom(ctx context.Context) (ship.Erasures, error) {
+	records, err := t.records(ctx)
+	if len(records) >= maxRecords {
+		return nil, fmt.Errorf("the store has reached its limit of %d erasures: %w", maxRecords, objstore.TooBig)
+	}
+	return records, err
+}
+
 // record writes to the store, and then to each location that the store may change.
 func (t Target) record(ctx context.Context, locations []*location, records ship.Erasures) error {
 	own, err := t.records(ctx)
@@ -68,7 +80,10 @@ func (t Target) record(ctx context.Context, locations []*location, records ship.
 // A location about which the store is in doubt gets the record with the next backup.
 func (t Target) NoteDestroyedKey(ctx context.Context, destroy func() error) error {
 	s := newSurvey(t, nil)
-	err := s.run(ctx) // afterwards, a removed account is gone
+	_, err := t.recordsWithRoom(ctx)
+	if err == nil {
+		err = s.run(ctx) // afterwards, a removed account is gone
+	}
 	var locations []*location
 	if err == nil {
 		locations, err = t.openLocations(ctx)

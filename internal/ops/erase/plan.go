@@ -73,7 +73,7 @@ func (t Target) Plan(ctx context.Context) (*Plan, error) {
 	if info, err := os.Lstat(t.Path); err == nil && !info.IsDir() {
 		return nil, fault.Usage.Errorf("%q is not a directory; give an account or a domain", t.Path)
 	}
-	records, err := t.records(ctx)
+	records, err := t.recordsWithRoom(ctx)
 	if err != nil {
 		return nil, err
 	}
