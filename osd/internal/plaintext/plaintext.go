@@ -58,6 +58,7 @@ func New(store Store, clock clockwork.Clock) *Finder {
 type plainScan struct {
 	worker   uint64
 	reserved time.Time // until then
+	busy     bool      // a request advances it; a repetition of that request could clear a later mark
 
 	after objstore.Ino     // 0 before the first page
 	since replica.Position // at the first page
@@ -126,19 +127,20 @@ func (f *Finder) PlainFiles(ctx context.Context, pg uint32, q objstore.PlainQuer
 	return page, err
 }
 
-// reserve returns the worker's scan of a volume, unless another worker has one.
+// reserve returns the worker's scan of a volume, unless another worker or request has one. The caller must save it.
 func (f *Finder) reserve(q objstore.PlainQuery) (scan plainScan, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := f.clock.Now()
 	maps.DeleteFunc(f.scans, func(vol objstore.VolumeID, s plainScan) bool {
-		return now.After(s.reserved) && (vol != q.Volume || s.worker != q.Worker)
+		isAsked := vol == q.Volume && s.worker == q.Worker
+		return now.After(s.reserved) && !s.busy && !isAsked
 	})
 	scan, exists := f.scans[q.Volume]
-	if exists && scan.worker != q.Worker {
+	if scan.busy || exists && scan.worker != q.Worker {
 		return scan, false
 	}
-	scan.worker, scan.reserved = q.Worker, now.Add(reservation)
+	scan.worker, scan.reserved, scan.busy = q.Worker, now.Add(reservation), true
 	f.scans[q.Volume] = scan
 	return scan, true
 }
@@ -149,6 +151,7 @@ func (f *Finder) save(vol objstore.VolumeID, scan plainScan, finished bool) {
 	if finished {
 		delete(f.scans, vol)
 	} else {
+		scan.busy = false
 		f.scans[vol] = scan
 	}
 }
