@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/host/mountpoint"
 )
 
 // ScriptSuffix ends the file name of a Sieve script.
@@ -280,7 +279,10 @@ func (m *Mailbox) IsDbox() bool { return m.Format == "sdbox" || m.Format == "mdb
 
 // Stores reports whether a path lies in the user's own mail location.
 func (m *Mailbox) Stores(path string) bool {
-	return mountpoint.Within(path, m.Root) || mountpoint.Within(path, m.Inbox)
+	return slices.ContainsFunc([]string{m.Root, m.Inbox}, func(dir string) bool {
+		below, err := filepath.Rel(dir, path)
+		return err == nil && filepath.IsLocal(below)
+	})
 }
 
 // ControlOf returns the directory with the keywords and UIDs of the Maildir folder in a directory.
