@@ -131,5 +131,9 @@ func TestStartAndTLS(t *testing.T) {
 		t.Errorf("the cookie %v may travel without TLS", c.cookie)
 	}
 	c.expect(http.StatusOK, "GET", "/hosts", "", http.Header{"Host": {"mx1.example.org:7490"}})
+	bearer := http.Header{"Authorization": {"Bearer " + createToken(t, d, n.Mount, "panel", "admin").token}, "Host": {"mx1.example.org:7490"}}
+	c.expect(http.StatusCreated, "PUT", "/api/v1/account?name=example.org/alice", `{"owner": "5000:5000"}`, bearer)
+	c.expect(http.StatusUnauthorized, "GET", "/api/v1/token", "", nil) // the login does not count
+	(&client{t: t, url: d.url}).expect(http.StatusBadRequest, "GET", "/api/v1/token", "", bearer)
 	check(t, d.Stop())
 }

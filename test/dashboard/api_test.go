@@ -103,6 +103,9 @@ func TestControlPanel(t *testing.T) {
 	panel.expect(409, "PUT", "/account"+alice, `{"quota_bytes": 1024}`, "needs_confirmation")
 	panel.expect(413, "PUT", "/account"+alice, `{"owner": "`+strings.Repeat("x", 70_000)+`"}`)
 	panel.expect(400, "PUT", "/account?name=example.org", `{"owner": "5000:5000"}`, "depth 2")
+	for _, name := range []string{".hid", "lost%2Bfound", "bob%20", "x%0Ay", "*"} {
+		panel.expect(400, "PUT", "/account?name=example.org/"+name, `{"owner": "5000:5000"}`, "must not")
+	}
 	if exists(n.Mount + "/example.org") {
 		t.Error("a refused request has created the domain")
 	}
@@ -121,6 +124,9 @@ func TestControlPanel(t *testing.T) {
 
 	panel.expect(409, "POST", "/account/rename"+alice, `{"to": "example.org/bob"}`, "exists")
 	panel.expect(400, "POST", "/account/rename"+alice, `{"to": "example.org/bob/alice"}`, "depth")
+	panel.expect(400, "POST", "/account/rename"+alice, `{"to": "example.org/.alice"}`, "must not")
+	check(t, os.Mkdir(n.Mount+"/example.org/.plain", 0o700))
+	panel.expect(400, "POST", "/account/rename?name=example.org/.plain", `{"to": "example.org/plain"}`, "not an account")
 	panel.expect(204, "POST", "/account/rename"+alice, `{"to": "example.net/smith"}`) // although it is over its quota
 	panel.expect(404, "POST", "/account/rename"+alice, `{"to": "example.net/smith"}`)
 	panel.expect(200, "PUT", "/account/quota"+smith, `{"quota_bytes": 1073741824}`, `"quota_files": 900`)
@@ -157,7 +163,7 @@ func TestControlPanel(t *testing.T) {
 	panel.job("failed", "POST", "/account/rollback"+smith, `{"at": "2020-01-01T00:00:00Z", "confirm": true}`, "earliest time available")
 
 	log := harness.Run(t, "audit", "ls", n.Mount)
-	for _, command := range []string{"account create", "quota set", "account rename", "export", "download export", "account rm", "trash restore", "rollback"} {
+	for _, command := range []string{"account create", "quota set", "account rename", "export", "download export", "account rm", "trash restore", "rollback", "start job", "end job"} {
 		wantAudit(t, log, "panel", command)
 	}
 	accountCommands(t, d, n.Mount)
@@ -295,6 +301,9 @@ func TestBringMailBack(t *testing.T) {
 	if !exists(newer) || !exists(recent) || exists(lunch) {
 		t.Error("the restore has not returned exactly the messages of the search")
 	}
+	anna.job("done", "POST", restore, search+"}", `"restored": 0`, `"existing": 3`)
+	check(t, os.Remove(recent))
+	purge()
 	anna.job("failed", "POST", restore, search+`, "messages": [0]}`, "left the trash")
 
 	// The account has left the trash.
@@ -303,6 +312,26 @@ func TestBringMailBack(t *testing.T) {
 	anna.search(alice, "", `"account_removed": true`)
 	anna.job("done", "POST", restore, "", "from the backup of")
 	anna.job("failed", "POST", "/account/restore?name=example.org/nobody", "", "neither the trash nor a backup")
+
+	check(t, os.Rename(backup.dir, backup.dir+".away"))
+	anna.search(alice, "", "the backups were not searched")
+	check(t, os.RemoveAll(backup.dir))
+	check(t, os.Rename(backup.dir+".away", backup.dir))
+
+	// That restore was interrupted.
+	check(t, os.RemoveAll(home))
+	purge()
+	check(t, os.Mkdir(home, os.ModeSticky|0o700))
+	page := &client{t: t, url: d.url}
+	page.logIn(anna.token)
+	if _, text := page.send("GET", "/account?name="+alice, "", nil); !strings.Contains(text, "The account is closed") {
+		t.Errorf("the page of a closed account is:\n%s", text)
+	}
+	anna.job("failed", "POST", restore, `{"search": "`+wantFound(`{"trash_only": true}`)+`"}`, "closed")
+	anna.job("done", "POST", restore, "", "from the backup of")
+	if wantOwner(t, home, 0); !exists(lunch) {
+		t.Error("the repeated restore has not returned the mail")
+	}
 
 	// Its home exists again.
 	check(t, os.RemoveAll(home))
@@ -320,5 +349,37 @@ func TestBringMailBack(t *testing.T) {
 	}
 	if out, err := exec.Command("grep", "-rl", "Invoice 1", d.state).Output(); err == nil {
 		t.Errorf("the state directory has subjects:\n%s", out)
+	}
+}
+
+func TestAPIObeysErasuresAndHolds(t *testing.T) {
+	n := harness.Start(t, harness.Options{Args: []string{"--s3", "off"}})
+	d := startDashboard(t, n.Mount)
+	panel := createToken(t, d, n.Mount, "panel", "admin")
+	exports, searches := map[string]string{}, map[string]string{}
+	for _, user := range []string{"alice", "bob", "carol"} {
+		deliver(t, n.Mount+"/example.org/"+user+"/Maildir", 0, "dave@example.org", "Lunch", 10)
+		exports[user] = panel.job("done", "POST", "/account/export?name=example.org/"+user, "")
+		searches[user], _ = panel.search("example.org/"+user, "")
+	}
+	panel.expect(204, "POST", "/account/rename?name=example.org/bob", `{"to": "example.org/robert"}`)
+	for old, user := range map[string]string{"alice": "alice", "bob": "robert"} {
+		harness.Run(t, "erase", "--yes", n.Mount+"/example.org/"+user)
+		deliver(t, n.Mount+"/example.org/"+old+"/Maildir", 1, "dave@example.org", "Welcome", 10)
+		panel.expect(404, "GET", "/jobs/"+searches[old]+"/messages", "", "erased")
+	}
+	panel.expect(404, "GET", "/jobs/"+exports["alice"]+"/file", "", "erased")
+	harness.Eventually(t, "only the export of the remaining account is left", func() bool {
+		left, _ := filepath.Glob(d.state + "/jobs-*/*/*.zip")
+		return len(left) == 1
+	})
+	panel.expect(200, "GET", "/jobs/"+exports["carol"]+"/file", "")
+	panel.expect(200, "GET", "/jobs/"+searches["carol"]+"/messages", "")
+	panel.search("example.org/alice", "")
+
+	message := deliver(t, n.Mount+"/example.org/carol/Maildir", 2, "dave@example.org", "Contract", 10)
+	harness.Run(t, "hold", "set", "--keep", "1y", n.Mount+"/example.org/carol")
+	if panel.expect(409, "DELETE", "/account?name=example.org/carol&confirm=true", "", "legal hold"); !exists(message) {
+		t.Error("a refused removal has removed mail")
 	}
 }

@@ -43,7 +43,8 @@ var routes = []route{
 	{operation: "renameAccount", role: "admin", method: "POST", path: "/account/rename?name=NAME", body: `{"to": "own.example/taken"}`, status: 409},
 	{operation: "renameAccount", role: "admin", method: "POST", path: "/account/rename?name=own.example", body: `{"to": "own.example"}`, status: 409, wholeStore: true},
 	{operation: "removeAccount", role: "admin", method: "DELETE", path: "/account?wait=60&name=NAME"},
-	{operation: "createAccount", role: "admin", method: "PUT", path: "/account?name=NAME", body: `{"owner": "5000:5000"}`, status: 201},
+	{operation: "createAccount", role: "admin", method: "PUT", path: "/account?name=NAME", status: 201},
+	{operation: "createAccount", role: "admin", method: "PUT", path: "/account?name=NAME", body: `{"owner": "5000:5000"}`, wholeStore: true},
 	{operation: "listJobs", role: "viewer", method: "GET", path: "/jobs"},
 	{operation: "getJob", role: "viewer", method: "GET", path: "/jobs/JOB", status: 404},
 	{operation: "removeJob", role: "viewer", method: "DELETE", path: "/jobs/JOB", status: 404},
@@ -104,9 +105,10 @@ func TestRoutesAgainstRoles(t *testing.T) {
 	deleted := deliver(t, rival+"/victim/Maildir", 1, "bob@example.org", "Secret", 10)
 	check(t, os.Remove(deliver(t, own+"/left/Maildir", 1, "bob@example.org", "Secret", 10)))
 	backUp(t, n.Mount, "--data", n.Data)
-	check(t, errors.Join(os.Remove(deleted), os.Rename(own+"/left", rival+"/arrived"), os.Chmod(own, 0o755), os.RemoveAll(own+"/linked/Maildir"),
+	check(t, errors.Join(os.Remove(deleted), os.Rename(own+"/left", rival+"/arrived"), os.Chmod(own, 0o755), os.Chown(own, 5000, 5000), os.RemoveAll(own+"/linked/Maildir"),
 		os.Symlink("../rival.example/victim", own+"/link"), os.Symlink("../rival.example/nobody", own+"/dangling"),
-		os.Symlink("../../rival.example/victim/Maildir", own+"/linked/Maildir"), os.Symlink("rival.example", n.Mount+"/alias.example")))
+		os.Symlink("../../rival.example/victim/Maildir", own+"/linked/Maildir"), os.Symlink("rival.example", n.Mount+"/alias.example"),
+		os.Symlink("../../linked", own+"/taken/Maildir/.Shared")))
 	harness.Run(t, "quota", "set", rival, "105kB")
 	d := startDashboard(t, n.Mount)
 	root := caller{t, d.url, d.token}
@@ -189,15 +191,18 @@ func tryRoute(t *testing.T, h holder, r route, job string) {
 // tryEscapes lets an admin of own.example use an account that has left the domain, and a link in an account.
 func tryEscapes(t *testing.T, h holder) {
 	t.Helper()
-	for _, to := range []string{"rival.example/new", "rival.example/victim", "own.example/../rival.example/new"} {
+	for _, to := range []string{"rival.example/new", "rival.example/victim", "own.example/../rival.example/new", "x@own.example/new"} {
 		h.expect(403, "POST", "/account/rename?name=own.example/taken", `{"to": "`+to+`"}`)
 	}
 	h.expect(400, "POST", "/account/rename?name=own.example/taken", `{"to": "alias.example/new"}`)
 	h.page.expect(400, "POST", "/account/restore?name=own.example/linked&path=Maildir", "", nil)
 	h.job("failed", "POST", "/account/restore?name=own.example/left", `{"same_owner": true}`)
 	h.expect(404, "GET", "/account?name=own.example/left", "")
-	if _, text := h.send("POST", "/account/export?wait=60&name=own.example/linked", ""); regexp.MustCompile(`"messages": [1-9]`).MatchString(text) {
-		t.Errorf("an export has followed the link:\n%s", text)
+	rollback := `{"dry_run": true, "at": "` + time.Now().Format(time.RFC3339Nano) + `"}`
+	for action, body := range map[string]string{"export": "", "restore": "", "rollback": rollback} { // Dovecot would follow the links
+		for _, name := range []string{"own.example/linked", "own.example/taken"} {
+			h.job("failed", "POST", "/account/"+action+"?name="+name, body, "does not lead into the domains")
+		}
 	}
 	// The second pass finds a new account under the old name.
 	for _, name := range []string{"own.example/left", "own.example/left", "own.example/linked"} {

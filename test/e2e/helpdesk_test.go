@@ -50,7 +50,14 @@ func TestHelpdeskWithDovecot(t *testing.T) {
 			api, account := helpdeskAPI(t, s.mail, u.conf), "?wait=120&name=layouts.test/"+name
 			c := u.login(t, u.name, nil)
 			fillFolder(t, c, "Work")
+			link, foreign := u.home+"/sdbox/mailboxes/Link", s.mail+"/other.test/bob"
+			if name == "sdbox" { // only the backup has this shared folder
+				ok(t, "the other account", os.MkdirAll(foreign, 0o755))
+				ok(t, "its folder", exec.Command("cp", "-a", u.home+"/sdbox/mailboxes/Work", foreign).Run())
+				ok(t, "the link", os.Symlink(foreign+"/Work", link))
+			}
 			s.backUp(t)
+			ok(t, "removing the link", os.RemoveAll(link))
 			u.doveadm(t, "expunge", "-u", u.name, "mailbox", "Work", "uid", "1:5")
 			harness.Run(t, "trash", "purge", "--yes", u.home)
 			u.doveadm(t, "expunge", "-u", u.name, "mailbox", "Work", "all")
@@ -73,10 +80,17 @@ func TestHelpdeskWithDovecot(t *testing.T) {
 				if job.Search.Found != found || len(job.Search.Gaps) > 0 {
 					t.Fatalf("the search for %q has the result %+v, want %d messages", subject, job.Search, found)
 				}
-				api("POST", "/account/restore"+account, fmt.Sprintf(`{"search": %q, "without_flags": %v}`, job.ID, losesFlags), &job)
+				restoration := fmt.Sprintf(`{"search": %q, "without_flags": %v}`, job.ID, losesFlags)
+				for range 2 { // as a panel does after a lost response
+					api("POST", "/account/restore"+account, restoration, &job)
+				}
 				if n := selectBox(t, u.login(t, u.name, nil), "Work"); int(n) != total {
 					t.Fatalf("after the restore of %q, the folder has %d messages, want %d", subject, n, total)
 				}
+			}
+			var shared struct{ Search struct{ Found, Backups int } }
+			if api("POST", "/account/search"+account, `{"folder": "link"}`, &shared); shared.Search.Found > 0 || shared.Search.Backups == 0 {
+				t.Errorf("the search in a formerly shared folder has the result %+v", shared.Search)
 			}
 			bringBack("invoice 2", 1, 1)
 			bringBack("invoice 7", 1, 2)
@@ -87,7 +101,7 @@ func TestHelpdeskWithDovecot(t *testing.T) {
 			if _, err := os.Lstat(u.home); err == nil || c.Noop().Wait() == nil {
 				t.Fatal("the home or its session has outlived the removal")
 			}
-			api("POST", "/account/restore"+account, fmt.Sprintf(`{"without_flags": %v}`, name == "control"), new(any)) // it cannot vouch for those keywords
+			api("POST", "/account/restore"+account, "", new(any))
 			u.wantTen(t, "Work", "the return of the account", tags...)
 
 			api("PUT", "/account?name=new.test/"+name, "", new(any))

@@ -28,6 +28,8 @@ type accountPage struct {
 	Usage *accountRow // nil if the account does not exist or cannot be read
 	Err   error       // why it cannot be read
 
+	Closed bool // it awaits the end of a restore
+
 	Filter string // the part of the URL that selects the trash's period and page
 
 	MaySetQuota bool
@@ -95,6 +97,7 @@ func (s *server) readAccount(r *http.Request, c desk.Caller, name accountName) (
 	default:
 		page.Err = err
 	}
+	page.Closed = page.Usage != nil && errors.Is(c.CheckOpen(r.Context(), string(name)), desk.ErrClosed)
 	page.MaySetQuota = c.May(c.QuotaAction(string(name)))
 	if row.IsDomain || !c.May(access.ViewMail) {
 		return page, nil

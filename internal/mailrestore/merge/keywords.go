@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"pillarbox/internal/core/maildir"
@@ -110,6 +111,12 @@ func (j *job) mayHaveControl(ctx context.Context, p *Plan, names maildir.Keyword
 	return live == maildir.Keywords{}, err
 }
 
+// hasRecreatedAll reports whether the plan has created the account, and returns each of its directories, and so any CONTROL directory in it.
+func (p *Plan) hasRecreatedAll() bool {
+	isLeftOut := func(d *Dir) bool { return !p.selection().hasDir(d) }
+	return p.Tree.Top.missing && p.Tree.HasIndexes && !p.To.IsSet() && !slices.ContainsFunc(p.Tree.Dirs, isLeftOut)
+}
+
 // dropUnnamed removes the letters without a name, which the live folder may use for other keywords.
 func (j *job) dropUnnamed(ctx context.Context, p *Plan, name mailmerge.Name, names maildir.Keywords) (mailmerge.Name, error) {
 	named := name.WithoutUnnamed(names)
@@ -122,7 +129,7 @@ func (j *job) dropUnnamed(ctx context.Context, p *Plan, name mailmerge.Name, nam
 		return name, err
 	case p.Tree.Salvage: // the rescue has its own note
 		j.lostFlags = true
-	case !keepsLetters || !p.returnsWhole():
+	case !keepsLetters || !p.returnsWhole() && !p.hasRecreatedAll():
 		j.loseFlags(p, noteKeywords)
 	}
 	if keepsLetters {

@@ -248,21 +248,33 @@ func (d *dboxMerge) owner(ctx context.Context) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: former.Uid, Gid: former.Gid}, err
 }
 
+// omitsLink reports whether an entry is a link to a folder that the live box no longer has. Dovecot would follow
+// it from the copy, and show another account's present mail as this one's missing mail.
+func (d *dboxMerge) omitsLink(livePath string, a objstore.Attr) bool {
+	isFolderLink := a.Mode&objstore.ModeType == objstore.ModeSymlink && strings.Contains(livePath, "/"+maildir.DboxFolders+"/") && !maildir.IsDboxFile(livePath)
+	if !isFolderLink {
+		return false
+	}
+	live, err := os.Lstat(livePath)
+	return err != nil || live.Mode().Type() != fs.ModeSymlink
+}
+
 // copyFiles also leaves the caches and the search indexes out of a partial copy.
 func (d *dboxMerge) copyFiles(ctx context.Context, wanted map[string]bool) error {
 	livePath := func(path string) string { return d.box.Path + strings.TrimPrefix(path, d.dir) }
-	var opt export.Options
-	if d.omitted = map[string]objstore.Attr{}; wanted != nil {
-		opt.Omit = func(path string, a objstore.Attr) bool {
-			if a.IsDir() || wanted[livePath(path)] {
-				return false
-			} else if maildir.IsDboxFile(path) {
-				d.omitted[livePath(path)] = a
-				return true
-			}
-			return maildir.HasRole(filepath.Base(path), maildir.SearchIndex) || filepath.Base(path) == maildir.IndexCacheFile
+	d.omitted = map[string]objstore.Attr{}
+	opt := export.Options{Omit: func(path string, a objstore.Attr) bool {
+		switch {
+		case d.omitsLink(livePath(path), a):
+			return true
+		case wanted == nil || a.IsDir() || wanted[livePath(path)]:
+			return false
+		case maildir.IsDboxFile(path):
+			d.omitted[livePath(path)] = a
+			return true
 		}
-	}
+		return maildir.HasRole(filepath.Base(path), maildir.SearchIndex) || filepath.Base(path) == maildir.IndexCacheFile
+	}}
 	return d.from.spooled(ctx, d.box.Top.Volume(), func(fetch func(context.Context, []objstore.Ino) error) error {
 		opt.Fetch = fetch
 		copied, err := export.Tree(ctx, d.from.fs, d.from.target(d.box.Top, d.dir), opt)

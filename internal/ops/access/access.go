@@ -32,6 +32,7 @@ const (
 	SetQuota       Action = "set quotas"
 	SetDomainQuota Action = "set the quota of a domain"
 	ManageAccounts Action = "create, rename or remove accounts"
+	ChooseOwner    Action = "choose the owner of a home"
 	RenameDomain   Action = "rename a domain"
 	RollBack       Action = "roll back accounts"
 	Export         Action = "export mail"
@@ -51,6 +52,7 @@ var rules = map[Action]rule{
 	SetQuota:       {role: monapi.RoleHelpdesk},
 	SetDomainQuota: {role: monapi.RoleHelpdesk, wholeStore: true}, // it is the provider's limit for that customer
 	ManageAccounts: {role: monapi.RoleAdmin},
+	ChooseOwner:    {role: monapi.RoleAdmin, wholeStore: true}, // the host's users are not a customer's
 	RenameDomain:   {role: monapi.RoleAdmin, wholeStore: true},
 	RollBack:       {role: monapi.RoleAdmin},
 	Export:         {role: monapi.RoleAdmin},

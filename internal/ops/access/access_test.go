@@ -37,7 +37,7 @@ func TestRoles(t *testing.T) {
 		{grantOf(monapi.RoleAdmin, "a"), admin},
 		{grantOf(monapi.RoleViewer), append([]Action{ViewStore}, viewer...)},
 		{grantOf(monapi.RoleHelpdesk), append([]Action{ViewStore, SetDomainQuota}, helpdesk...)},
-		{grantOf(monapi.RoleAdmin), append([]Action{ViewStore, SetDomainQuota, RenameDomain}, admin...)},
+		{grantOf(monapi.RoleAdmin), append([]Action{ViewStore, SetDomainQuota, RenameDomain, ChooseOwner}, admin...)},
 		{unconfirmed, []Action{ViewHealth, ViewStore}},
 	} {
 		for _, a := range append(slices.Collect(maps.Keys(rules)), "do something unknown") {

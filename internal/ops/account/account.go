@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode"
 
 	"golang.org/x/sys/unix"
 
@@ -32,6 +33,19 @@ func ParseName(text string) (Name, error) {
 		return "", fault.Usage.Errorf("%q is not a path below the mount point; give the domain's and the account's directory, separated by a slash", text)
 	}
 	return Name(text), nil
+}
+
+// checkNew refuses a name that the store would not make an account, that looks like another, or that doveadm takes as a pattern.
+func (n Name) checkNew() error {
+	for name := range strings.SplitSeq(string(n), "/") {
+		switch {
+		case strings.HasPrefix(name, ".") || name == "lost+found":
+			return fault.Usage.Errorf("%q: the name of an account or a domain must not begin with a dot, or be lost+found", n)
+		case name != strings.TrimSpace(name) || strings.ContainsFunc(name, unicode.IsControl) || strings.ContainsAny(name, "*?"):
+			return fault.Usage.Errorf("%q: a new name must not have a blank at either end, a control character, * or ?", n)
+		}
+	}
+	return nil
 }
 
 // Store is a mount.
@@ -103,6 +117,18 @@ func (s Store) FindAccount(n Name) (quota.Dir, error) {
 		return dir, fault.Usage.Errorf("%q is not an account; accounts are the directories at depth %d below the mount point", n, s.Layout.Depth)
 	}
 	return dir, err
+}
+
+// Stat returns the attributes of an account's top directory, or zero ones if the account does not exist.
+func (s Store) Stat(ctx context.Context, n Name) (objstore.Attr, error) {
+	dir, err := s.FindAccount(n)
+	if errors.Is(err, objstore.NotFound) {
+		return objstore.Attr{}, nil
+	} else if err != nil {
+		return objstore.Attr{}, err
+	}
+	top, err := adminapi.Unpack(adminapi.StatTrashed.Call(ctx, s.mount(), dir.Ino))
+	return top.Attr, err
 }
 
 // open returns a directory, or the mount point for ".".

@@ -84,6 +84,9 @@ func (s Store) Create(ctx context.Context, n Name, opt CreateOptions) (Created, 
 			return Created{Entry: e}, err
 		}
 	}
+	if err := n.checkNew(); err != nil {
+		return Created{}, err
+	}
 	if opt.Owner == nil {
 		if opt.Owner, err = s.ownerOfNew(ctx, n); err != nil {
 			return Created{}, err
@@ -101,7 +104,9 @@ func (s Store) create(ctx context.Context, n Name, opt CreateOptions) (e quota.E
 	}
 	defer closeDir(parent)
 	home, err := makeDir(parent, path.Base(string(n)), *opt.Owner, func(home *os.File) (err error) {
-		e, err = s.limit(ctx, home, opt)
+		if e, err = s.limit(ctx, home, opt); errors.Is(err, errPlain) {
+			_ = unix.Unlinkat(int(parent.Fd()), path.Base(string(n)), unix.AT_REMOVEDIR) // one with contents stays
+		}
 		return err
 	})
 	if err != nil {
@@ -110,13 +115,15 @@ func (s Store) create(ctx context.Context, n Name, opt CreateOptions) (e quota.E
 	return e, home.Close()
 }
 
+var errPlain = objstore.Exist.Errorf("is a plain directory, and not an account; see 'pillarbox doctor'")
+
 func (s Store) limit(ctx context.Context, home *os.File, opt CreateOptions) (quota.Entry, error) {
 	dir, err := describe(home)
 	if err != nil {
 		return quota.Entry{}, err
 	}
 	if !dir.IsAccount() {
-		return quota.Entry{}, objstore.Exist.Errorf("%q is a plain directory, and not an account; see 'pillarbox doctor'", dir.Path)
+		return quota.Entry{}, fmt.Errorf("%q %w", dir.Path, errPlain)
 	}
 	return s.SetQuota(ctx, dir, opt.Limits, opt.Confirm)
 }
@@ -177,7 +184,7 @@ const unfinishedMode = 0o700
 
 func isUnfinished(dir *os.File) (bool, error) {
 	st, err := stat(dir)
-	if err != nil || st.Uid != 0 || st.Mode&0o777 != unfinishedMode {
+	if err != nil || st.Uid != 0 || st.Mode&0o1777 != unfinishedMode { // with the sticky bit, it awaits a restore
 		return false, err
 	}
 	if _, err = dir.Readdirnames(1); errors.Is(err, io.EOF) {

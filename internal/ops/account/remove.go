@@ -28,6 +28,9 @@ func (s Store) CheckRemove(ctx context.Context, n Name, confirm Confirm) (exists
 		return false, err
 	}
 	top, err := adminapi.Unpack(adminapi.StatTrashed.Call(ctx, s.mount(), dir.Ino))
+	if err == nil && top.Held {
+		return true, objstore.NotPermitted.Errorf("a legal hold covers %q, so it cannot be removed; disable the user in the mail server instead", dir.Path)
+	}
 	if err != nil || !top.NoTrash {
 		return true, err
 	}

@@ -45,8 +45,15 @@ func (s Store) Rename(ctx context.Context, from, to Name) error {
 
 // checkRename keeps every account at the depth of the accounts.
 func (s Store) checkRename(from, to Name) error {
+	if err := to.checkNew(); err != nil {
+		return err
+	}
 	if !s.Layout.AboveAccounts(string(from)) {
-		return errors.Join(s.CheckDepth(from), s.CheckDepth(to))
+		if err := errors.Join(s.CheckDepth(from), s.CheckDepth(to)); err != nil {
+			return err
+		}
+		_, err := s.FindAccount(from)
+		return err
 	}
 	isInside := strings.HasPrefix(string(to), string(from)+"/")
 	if isInside || s.Layout.DepthOf(string(from)) != s.Layout.DepthOf(string(to)) {

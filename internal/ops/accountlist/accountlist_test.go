@@ -39,6 +39,7 @@ func TestSearch(t *testing.T) {
 		{"domain7.", ByName, 1000, "domain7.example/User10007"},
 		{"USER99999@domain99.example", "", 1, "domain99.example/User99999"},
 		{"nobody", "", 0, ""},
+		{"x@domain99.example", "", 0, ""},
 	} {
 		if found := Search(rows, c.query, c.order); len(found) != c.total || c.total > 0 && found[0].Name != c.first {
 			t.Errorf("%+v: got %d rows, starting with %v", c, len(found), found[:min(1, len(found))])

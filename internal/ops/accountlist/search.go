@@ -32,13 +32,13 @@ func Query(store account.Store, text string) string {
 	return query
 }
 
-// Search selects the rows whose names contain every word of the query. An @ separates
-// words too, so that alice@example.org finds example.org/alice.
+// Search selects the rows whose names contain every word of the query. The two parts
+// of an address count separately, so that alice@example.org finds example.org/alice.
 // In every order, the account with exactly this path or address leads.
 func Search(rows []Row, query string, order Order) (found []Row) {
-	words := strings.Fields(strings.ReplaceAll(strings.ToLower(query), "@", " "))
+	words := strings.Fields(strings.ToLower(query))
 	for _, a := range rows {
-		lacksWord := slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(a.key, word) })
+		lacksWord := slices.ContainsFunc(words, func(word string) bool { return !hasWord(a.key, word) })
 		if !lacksWord && (order != ByQuota || a.Fullest().HasQuota()) {
 			found = append(found, a)
 		}
@@ -62,6 +62,13 @@ func Search(rows []Row, query string, order Order) (found []Row) {
 		found[0] = exact
 	}
 	return found
+}
+
+// hasWord looks for the local part of an address only outside its domain.
+func hasWord(key, word string) bool {
+	local, domain, _ := strings.Cut(word, "@")
+	before, after, hasDomain := strings.Cut(key, domain)
+	return hasDomain && (strings.Contains(before, local) || strings.Contains(after, local))
 }
 
 // Exactly returns the index of the account that a path or an address names in any case, also in hashed homes, or -1.

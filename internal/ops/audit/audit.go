@@ -39,6 +39,10 @@ const (
 	AccountRename Command = "account rename"
 	AccountRemove Command = "account rm"
 
+	// These enclose a job of the dashboard that changes an account. A killed job has only the first.
+	StartJob Command = "start job"
+	EndJob   Command = "end job"
+
 	// These show mail to the holder of a token.
 	SearchMail     Command = "search mail"
 	ShowSubjects   Command = "show subjects"

@@ -204,6 +204,16 @@ func (r *Runner[R]) List(owner string) (jobs []Job[R]) {
 	return jobs
 }
 
+// All returns the jobs of every owner.
+func (r *Runner[R]) All() (jobs []Job[R]) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, j := range r.jobs {
+		jobs = append(jobs, *j)
+	}
+	return jobs
+}
+
 // find needs the lock. Its error is the same for another owner's job as for a missing one.
 func (r *Runner[R]) find(owner, id string) (*Job[R], error) {
 	i := slices.IndexFunc(r.jobs, func(j *Job[R]) bool { return j.ID == id && j.Owner == owner })

@@ -6,14 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
+	"pillarbox/internal/mailrestore/trash"
+	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/internal/offsite/restore"
 	"pillarbox/objstore"
 )
@@ -152,10 +156,10 @@ func (a Account) fromBackup(ctx context.Context, source restore.Options, only fu
 
 // Restore returns messages that Search has found, each from the trash or from its backup.
 func (a Account) Restore(ctx context.Context, messages []Message, opt Options) (Outcome, error) {
-	inTrash, byBackup := map[objstore.TrashID]bool{}, map[time.Time]map[string]bool{}
+	inTrash, byBackup := map[objstore.TrashID]Message{}, map[time.Time]map[string]bool{}
 	for _, m := range messages {
 		if m.Backup.IsZero() {
-			inTrash[m.entry] = true
+			inTrash[m.entry] = m
 			continue
 		}
 		if byBackup[m.Backup] == nil {
@@ -170,20 +174,61 @@ func (a Account) Restore(ctx context.Context, messages []Message, opt Options) (
 	return o.finish(a.restoreKeys(ctx, byBackup, opt, o))
 }
 
-func (a Account) restoreEntries(ctx context.Context, wanted map[objstore.TrashID]bool, opt Options, o *Outcome) error {
+func (a Account) restoreEntries(ctx context.Context, wanted map[objstore.TrashID]Message, opt Options, o *Outcome) error {
 	if len(wanted) == 0 {
 		return nil
 	}
 	gone := maps.Clone(wanted)
 	err := a.fromTrash(ctx, merge.RestoreOptions{Only: func(f *merge.File) bool {
 		delete(gone, f.TrashID)
-		return wanted[f.TrashID]
+		_, isWanted := wanted[f.TrashID]
+		return isWanted
 	}}, opt, o)
-	if len(gone) > 0 && err == nil && o.Failed == 0 {
-		o.fail(a.Trash.Path, plural.Count(len(gone), "message has", "messages have")+" left the trash since the search, by a restore or by expiry; search again")
-		o.Failed = len(gone)
+	if len(gone) == 0 || err != nil || o.Failed > 0 {
+		return err
 	}
-	return err
+	present, err := a.countPresent(ctx, slices.Collect(maps.Values(gone)))
+	if err != nil {
+		return err
+	}
+	o.Existing += present
+	if lacking := len(gone) - present; lacking > 0 {
+		o.fail(a.Trash.Path, plural.Count(lacking, "message has", "messages have")+" left the trash since the search, and cannot be found in the account; search again")
+		o.Failed = lacking
+	}
+	return nil
+}
+
+// countPresent counts the messages that the account has in any folder, as after an earlier restore.
+func (a Account) countPresent(ctx context.Context, messages []Message) (n int, _ error) {
+	listing, err := mailmerge.ListAccount(ctx, a.Trash.Store, a.Trash.Path)
+	if err != nil {
+		return 0, err
+	}
+	names := map[uint64]map[string]bool{} // by size
+	for _, m := range messages {
+		names[m.Size] = map[string]bool{}
+	}
+	for _, live := range listing.Messages {
+		if names[live.Attr.Size] == nil {
+			continue
+		}
+		name := mailmerge.Identity(filepath.Base(live.Path))
+		if maildir.IsDboxFile(live.Path) {
+			guid, err := trash.SdboxGUID(ctx, mailmerge.File{From: a.Trash.Contents, Attr: live.Attr})
+			if err != nil && !objstore.Gone(err) {
+				return 0, err
+			}
+			name = mailmerge.Identity(doveadm.Row{GUID: guid}.IndexGUID())
+		}
+		names[live.Attr.Size][name] = true
+	}
+	for _, m := range messages {
+		if names[m.Size][mailmerge.Identity(filepath.Base(m.key))] {
+			n++
+		}
+	}
+	return n, nil
 }
 
 func (a Account) restoreKeys(ctx context.Context, byBackup map[time.Time]map[string]bool, opt Options, o *Outcome) error {
@@ -204,10 +249,29 @@ func (a Account) restoreKeys(ctx context.Context, byBackup map[time.Time]map[str
 			return err
 		}
 		if skipped := len(wanted) - (o.Restored - before.Restored); o.Failed == before.Failed && skipped > 0 {
+			if err := checkNoneMissing(ctx, backups, t, wanted, opt); err != nil {
+				return err
+			}
 			o.Existing += skipped
 		}
 	}
 	return nil
+}
+
+// checkNoneMissing fails if the account still lacks a wanted message. Its key changes when its folder is renamed.
+func checkNoneMissing(ctx context.Context, backups *restore.MissingMail, t time.Time, wanted map[string]bool, opt Options) error {
+	names, isMissing := map[string]bool{}, false
+	for key := range wanted {
+		names[filepath.Base(key)] = true
+	}
+	_, err := backups.In(ctx, t, restore.MissingQuery{SameOwner: opt.SameOwner, Wants: func(key string) bool {
+		isMissing = isMissing || names[filepath.Base(key)]
+		return false
+	}})
+	if err == nil && isMissing {
+		return errors.New("some messages have not returned, because the account has changed since the search; search again")
+	}
+	return err
 }
 
 // checkBackup fails if a backup of the search is gone, or no longer stands for this account.
@@ -225,8 +289,15 @@ func wantsNothing() restore.MissingQuery {
 }
 
 // RestoreAll restores the whole trash of the account. If that does not have a removed account, it takes the newest backup that does.
+// It also completes such a restore from a backup after an interruption.
 func (a Account) RestoreAll(ctx context.Context, opt Options) (Outcome, error) {
 	o := new(Outcome)
+	live := a.Trash.NewProbe(ctx)
+	if isUnfinished := live.IsClosedByBackup(a.Trash.Path); live.Err() != nil {
+		return o.finish(live.Err())
+	} else if isUnfinished {
+		return o.finish(a.restoreAccount(ctx, opt, o))
+	}
 	err := a.fromTrash(ctx, merge.RestoreOptions{}, opt, o)
 	if o.Failed > 0 || err != nil && !errors.Is(err, objstore.NotFound) {
 		return o.finish(err)

@@ -3,6 +3,9 @@ package desk
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"pillarbox/internal/ops/access"
 	"pillarbox/internal/ops/account"
@@ -97,7 +100,14 @@ type NewAccount struct {
 
 // Create is account.Store.Create.
 func (c Caller) Create(ctx context.Context, path string, a NewAccount) (account.Created, error) {
-	return admit(ctx, c, access.ManageAccounts, path, func(ctx context.Context, name account.Name) (none account.Created, err error) {
+	action := access.ManageAccounts
+	if a.Owner != "" {
+		action = access.ChooseOwner
+	}
+	return admit(ctx, c, action, path, func(ctx context.Context, name account.Name) (none account.Created, err error) {
+		if err := c.checkPlace(name); err != nil {
+			return none, err
+		}
 		opt := account.CreateOptions{Limits: a.Limits, Confirm: account.Confirmed(a.Confirm)}
 		if a.Owner != "" {
 			if opt.Owner, err = account.ParseOwner(a.Owner); err != nil {
@@ -112,6 +122,16 @@ func (c Caller) Create(ctx context.Context, path string, a NewAccount) (account.
 	})
 }
 
+// checkPlace keeps a token with domains from creating a directory such as x@example.org above accounts, which its domain's quota and hold would not cover.
+func (c Caller) checkPlace(name account.Name) error {
+	top, _, isNested := strings.Cut(string(name), "/")
+	isInDomain := slices.ContainsFunc(c.Domains, func(domain string) bool { return strings.HasPrefix(string(name)+"/", domain+"/") })
+	if isNested && !isInDomain && !c.WholeStore() {
+		return fmt.Errorf("%w: %q is not a domain of the token %q", access.ErrForbidden, top, c.Name)
+	}
+	return nil
+}
+
 // Rename is account.Store.Rename. The token must cover both paths.
 func (c Caller) Rename(ctx context.Context, path, newPath string) error {
 	action := access.ManageAccounts
@@ -124,6 +144,9 @@ func (c Caller) Rename(ctx context.Context, path, newPath string) error {
 	_, err := admit(ctx, c, action, path, func(ctx context.Context, from account.Name) (none struct{}, _ error) {
 		to, err := account.ParseName(newPath)
 		if err != nil {
+			return none, err
+		}
+		if err := c.checkPlace(to); err != nil {
 			return none, err
 		}
 		if err := c.desk.checkIdle(from, to); err != nil {

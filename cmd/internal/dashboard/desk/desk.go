@@ -50,7 +50,9 @@ func Open(ctx context.Context, c Config) (*Desk, error) {
 	take := func(ctx context.Context) (accountlist.Survey, error) {
 		return accountlist.Take(ctx, c.Store, c.Monitors)
 	}
-	return &Desk{Config: c, jobs: jobs, index: &accountlist.Index{Take: take, Go: c.Go}}, nil
+	d := &Desk{Config: c, jobs: jobs, index: &accountlist.Index{Take: take, Go: c.Go}}
+	c.Go(d.sweepExports)
+	return d, nil
 }
 
 // Close interrupts the jobs, and waits for them.
@@ -82,13 +84,22 @@ func admit[T any](ctx context.Context, c Caller, a access.Action, path string, f
 	return result, c.concealError(err)
 }
 
+// withoutOptions rewords the commands' advice for those who cannot run them.
+var withoutOptions = strings.NewReplacer(
+	"add --same-owner", "confirm that in a search or a restore (same_owner in the API), or ask root for an export or a rollback",
+	"add --without-flags", "confirm that (without_flags in the API)",
+	"leave out --to", "choose no folder",
+	"use --since ", "choose the period since ",
+	"use --since", "choose a shorter period",
+)
+
 // conceal logs the texts that it replaces.
 func (c Caller) conceal(text string) string {
 	shown := c.Conceal(text, c.desk.Store.Point)
 	if shown != text {
 		c.desk.Log.Info("concealed a text from a token with domains", "by", c.actor, "text", text)
 	}
-	return shown
+	return withoutOptions.Replace(shown)
 }
 
 // concealed has the kind of its cause, and another text.

@@ -35,6 +35,7 @@ type Exported struct {
 	Bytes    int64              `json:"bytes"`    // of the zip
 	Failures []lostmail.Failure `json:"failures"` // the first ones among what the zip lacks
 	Skipped  []lostmail.Failure `json:"skipped"`  // likewise for links and warnings
+	Origin   Origin             `json:"origin"`
 }
 
 // Export starts 'pillarbox export' for an existing account. Unless at is zero, the mail comes from a backup.
@@ -52,20 +53,29 @@ func (c Caller) Export(ctx context.Context, path string, at time.Time) (Job, err
 			if err != nil {
 				return Result{}, err
 			}
+			if err := c.checkLinks(ctx, name); err != nil {
+				return Result{}, err
+			}
+			origin, err := c.desk.originOf(ctx, name)
+			if err != nil {
+				return Result{}, err
+			}
 			var report mailexport.Report
-			file := filepath.Join(run.Dir, exportFile)
+			file := c.desk.zipOf(run.ID)
 			err = c.runCommand(ctx, &report, "export", flags, source, file)
 			info, statErr := os.Stat(file)
 			if statErr != nil {
 				return Result{}, cmp.Or(err, statErr)
 			}
 			return Result{Export: &Exported{
-				Messages: report.Messages, Folders: len(report.Folders), Bytes: info.Size(),
+				Messages: report.Messages, Folders: len(report.Folders), Bytes: info.Size(), Origin: origin,
 				Failures: c.concealFailures(firstProblems(report.Failed)), Skipped: c.concealFailures(firstProblems(slices.Concat(report.Skipped, report.Warnings))),
 			}}, err
 		})
 	})
 }
+
+func (d *Desk) zipOf(id string) string { return filepath.Join(d.jobs.Dir(id), exportFile) }
 
 func firstProblems(problems []mailexport.Problem) (list []lostmail.Failure) {
 	for _, p := range problems[:min(len(problems), lostmail.MaxFailures)] {
@@ -107,14 +117,18 @@ func (c Caller) OpenExport(ctx context.Context, id string) (*os.File, error) {
 		if j.Result.Export == nil || j.State == job.Interrupted {
 			return nil, objstore.NotFound.Errorf("the job has no file, because it is no export, is running or has failed")
 		}
-		if _, err := c.desk.Store.FindAccount(name); errors.Is(err, objstore.NotFound) { // it may be erased
-			return nil, objstore.NotFound.Errorf("the account was renamed or removed after the export")
+		if err := c.desk.dropIfOrphaned(ctx, j); err != nil {
+			return nil, err
+		}
+		zip, err := os.Open(c.desk.zipOf(j.ID))
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, objstore.NotFound.Errorf("the export is deleted, because the account was renamed, removed or erased afterwards")
 		} else if err != nil {
 			return nil, err
 		}
 		if err := c.desk.recordLook(ctx, audit.DownloadExport, name); err != nil {
-			return nil, err
+			return nil, errors.Join(err, zip.Close())
 		}
-		return os.Open(filepath.Join(c.desk.jobs.Dir(j.ID), exportFile))
+		return zip, nil
 	})
 }

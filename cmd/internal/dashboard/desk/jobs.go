@@ -8,6 +8,7 @@ import (
 	"pillarbox/internal/ops/access"
 	"pillarbox/internal/ops/account"
 	"pillarbox/internal/ops/adminapi"
+	"pillarbox/internal/ops/audit"
 	"pillarbox/internal/ops/job"
 	"pillarbox/internal/ops/lostmail"
 )
@@ -39,10 +40,18 @@ type Job = job.Job[Result]
 func (c Caller) start(spec job.Spec, name account.Name, fn func(context.Context, job.Run) (Result, error)) (Job, error) {
 	spec.Account, spec.Owner = string(name), c.Hash
 	return c.desk.jobs.Start(spec, func(ctx context.Context, run job.Run) (Result, error) {
-		if spec.Changes {
-			defer c.desk.index.Invalidate()
+		ctx = adminapi.WithActor(ctx, c.actor)
+		record := func(command audit.Command, err error) {
+			adminapi.Record(ctx, adminapi.Mount(c.desk.Store.Point), err, command, c.desk.Store.Path(name), spec.Kind)
 		}
-		result, err := fn(adminapi.WithActor(ctx, c.actor), run)
+		if spec.Changes {
+			record(audit.StartJob, nil)
+		}
+		result, err := fn(ctx, run)
+		if spec.Changes {
+			record(audit.EndJob, err)
+			c.desk.index.Invalidate()
+		}
 		c.desk.Log.Info("a job has ended", "job", run.ID, "kind", spec.Kind, "account", spec.Account, "by", c.actor, "err", err)
 		return result, c.concealError(err)
 	})

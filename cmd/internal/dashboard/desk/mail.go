@@ -20,6 +20,7 @@ import (
 	"pillarbox/internal/ops/lostmail"
 	"pillarbox/objstore"
 	"pillarbox/objstore/fault"
+	"pillarbox/objstore/lostgroup"
 )
 
 // mailPath returns the path of a live or a removed account, or of a file or directory in it.
@@ -142,8 +143,12 @@ func (c Caller) Search(ctx context.Context, path string, q lostmail.Query) (Job,
 			return Job{}, err
 		}
 		return c.start(job.Spec{Kind: KindSearch, Request: q}, name, func(ctx context.Context, run job.Run) (Result, error) {
-			s := &Search{ID: run.ID, Account: name, Query: q, owner: c.Hash}
-			err := c.desk.withMail(name, "", run.Progress, func(a lostmail.Account) (err error) {
+			origin, err := c.desk.originOf(ctx, name)
+			if err != nil {
+				return Result{}, err
+			}
+			s := &Search{ID: run.ID, Account: name, Query: q, owner: c.Hash, origin: origin}
+			err = c.desk.withMail(name, "", run.Progress, func(a lostmail.Account) (err error) {
 				s.Found, err = a.Search(ctx, q)
 				return err
 			})
@@ -153,11 +158,23 @@ func (c Caller) Search(ctx context.Context, path string, q lostmail.Query) (Job,
 			for i, m := range s.Messages {
 				s.Messages[i].Problem = c.conceal(m.Problem)
 			}
-			s.Gaps = c.concealAll(s.Gaps)
+			s.Gaps = c.concealGaps(s.Gaps)
 			c.desk.searches.add(s)
 			return Result{Search: &SearchSummary{len(s.Messages), s.Backups, s.Gaps, s.Removed, s.OtherOwner}}, nil
 		})
 	})
+}
+
+// concealGaps keeps what was not searched, even if it conceals why.
+func (c Caller) concealGaps(gaps []string) (shown []string) {
+	for _, gap := range gaps {
+		text := c.conceal(gap)
+		if what, _, hasCause := strings.Cut(gap, " searched: "); text == access.Concealed && hasCause {
+			text = c.conceal(what) + " searched: " + text
+		}
+		shown = append(shown, text)
+	}
+	return slices.Compact(shown)
 }
 
 func (c Caller) concealAll(texts []string) (shown []string) {
@@ -177,6 +194,12 @@ func (c Caller) Found(ctx context.Context, id string) (*Search, error) {
 		return nil, err
 	}
 	return admit(ctx, c, access.ViewMail, string(s.Account), func(ctx context.Context, name account.Name) (*Search, error) {
+		if erased, err := c.desk.wasErased(ctx, name, s.origin); err != nil {
+			return nil, err
+		} else if erased {
+			c.desk.searches.forget(id)
+			return nil, objstore.NotFound.Errorf("the account was erased after the search")
+		}
 		if err := c.desk.recordLook(ctx, audit.ShowSubjects, name, "search"); err != nil {
 			return nil, err
 		}
@@ -255,15 +278,40 @@ func (c Caller) Restore(ctx context.Context, path string, r Restoration) (Job, e
 			return Job{}, err
 		}
 		return c.start(job.Spec{Kind: KindRestore, Changes: true, Request: r}, name, func(ctx context.Context, j job.Run) (Result, error) {
+			if err := c.checkLinks(ctx, name); err != nil {
+				return Result{}, err
+			}
 			var o lostmail.Outcome
 			err := c.desk.withMail(name, r.Below, j.Progress, func(a lostmail.Account) (err error) {
 				o, err = run(ctx, a)
 				return err
 			})
+			if err == nil {
+				err = c.desk.checkOpen(ctx, name)
+			}
 			o.Notes, o.Failures = c.concealAll(o.Notes), c.concealFailures(o.Failures)
 			return Result{Restore: &o}, err
 		})
 	})
+}
+
+// ErrClosed is the state of an account that is lost, or only partly restored.
+var ErrClosed = errors.New("the account is closed, and its new mail is deferred, until a restore of the whole account has ended")
+
+func (d *Desk) checkOpen(ctx context.Context, name account.Name) error {
+	top, err := d.Store.Stat(ctx, name)
+	if err == nil && lostgroup.DefersMail(top) {
+		return ErrClosed
+	}
+	return err
+}
+
+// CheckOpen fails with ErrClosed if an account awaits the end of its restore.
+func (c Caller) CheckOpen(ctx context.Context, path string) error {
+	_, err := admit(ctx, c, access.ViewUsage, path, func(ctx context.Context, name account.Name) (none struct{}, _ error) {
+		return none, c.desk.checkOpen(ctx, name)
+	})
+	return err
 }
 
 type restoreFunc func(context.Context, lostmail.Account) (lostmail.Outcome, error)

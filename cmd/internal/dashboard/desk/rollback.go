@@ -60,6 +60,9 @@ func (c Caller) RollBack(ctx context.Context, path string, r Rollback) (Job, err
 			if err != nil {
 				return Result{}, err
 			}
+			if err := c.checkLinks(ctx, name); err != nil {
+				return Result{}, err
+			}
 			var report rollbackReport
 			err = c.runCommand(ctx, &report, "rollback", flags, dir.Path)
 			return Result{Rollback: report.summarize(c)}, err

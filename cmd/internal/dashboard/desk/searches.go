@@ -23,8 +23,9 @@ type Search struct {
 	Query   lostmail.Query
 	lostmail.Found
 
-	owner string
-	ended time.Time
+	owner  string
+	origin Origin
+	ended  time.Time
 }
 
 // searches keeps the subjects in memory only, so that none outlive an erasure on this host's disk.

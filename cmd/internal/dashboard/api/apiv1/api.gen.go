@@ -313,7 +313,7 @@ type NewAccount struct {
 	// Confirm Accept a limit below the usage
 	Confirm *bool `json:"confirm,omitempty"`
 
-	// Owner USER or USER:GROUP of the home. The default is Dovecot's user, or else the owner of the directory above.
+	// Owner USER or USER:GROUP of the home. The default is Dovecot's user, or else the owner of the directory above. A token with domains may not choose it.
 	Owner      *string `json:"owner,omitempty"`
 	QuotaBytes *uint64 `json:"quota_bytes,omitempty"`
 	QuotaFiles *uint64 `json:"quota_files,omitempty"`

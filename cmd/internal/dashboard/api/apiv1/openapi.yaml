@@ -294,7 +294,7 @@ components:
       properties:
         quota_bytes: {type: integer, format: uint64}
         quota_files: {type: integer, format: uint64}
-        owner: {type: string, description: "USER or USER:GROUP of the home. The default is Dovecot's user, or else the owner of the directory above."}
+        owner: {type: string, description: "USER or USER:GROUP of the home. The default is Dovecot's user, or else the owner of the directory above. A token with domains may not choose it."}
         confirm: {type: boolean, description: Accept a limit below the usage}
     Rename:
       type: object
