@@ -189,7 +189,8 @@ func (inv *Inventory) candidates(o Offer) (own, moved, renamed []*Live) {
 func (inv *Inventory) isCopyOfNeighbor(l *Live, o Offer) bool {
 	name := nameKey(path.Base(l.Path))
 	there := place{o.Folder, name}
-	return l.Folder() != o.Folder && name != nameKey(o.Name) && (inv.places[there] || inv.filled[there])
+	neighborExists := inv.places[there] || inv.filled[there]
+	return l.Folder() != o.Folder && name != nameKey(o.Name) && neighborExists
 }
 
 // prepare reads the files that Find will need for some messages, several at a time.

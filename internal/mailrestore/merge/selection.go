@@ -119,7 +119,10 @@ func (r *Restore) leavesBehind(f *File) bool {
 	if isMail := f.IsMessage() || f.HoldsMail(); r.To.IsSet() && !isMail {
 		return true
 	}
-	return f.wasSalvaged(r.Live) || r.ForRollback && !f.IsEarlierText && f.wasReplaced(r.Live)
+	if f.wasSalvaged(r.Live) {
+		return true
+	}
+	return r.ForRollback && !f.IsEarlierText && f.wasReplaced(r.Live)
 }
 
 // wasSalvaged reports whether Dovecot has replaced a damaged dbox file by its readable parts, and kept it beside them.

@@ -51,7 +51,9 @@ func (t *tree) checkStillDir(path string) error {
 // mustBeDir is false for a directory of scripts, because RevertSettings replaces a link in its place.
 func mustBeDir(d *merge.Dir, entries []*merge.File, box *Dbox) bool {
 	hasSubdirs := slices.ContainsFunc(entries, func(f *merge.File) bool { return f.Attr.IsDir() })
-	return box != nil || maildir.IsPart(filepath.Base(d.Path)) || hasSubdirs && !IsSetting(filepath.Base(d.Path))
+	name := filepath.Base(d.Path)
+	holdsMail := box != nil || maildir.IsPart(name)
+	return holdsMail || hasSubdirs && !IsSetting(name)
 }
 
 // StrayDirs returns the present paths of the snapshot's directories that were moved, unless that was from one place inside a Maildir to another.
