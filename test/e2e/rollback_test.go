@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -238,10 +239,13 @@ func TestRemovedDomainReturnsWithoutMovedAccount(t *testing.T) {
 	}
 }
 
-// TestGrownSiteRollsBack damages 200 accounts through one host, and rolls them back on the other under load.
+var rollbackAccounts = flag.Int("rollback-accounts", 200, "how many accounts TestGrownSiteRollsBack rolls back; at least 4")
+
+// TestGrownSiteRollsBack damages many accounts through one host, and rolls them back on the other under load.
 func TestGrownSiteRollsBack(t *testing.T) {
 	harness.Long(t)
-	const accounts, messages = 200, 100
+	const messages = 100
+	accounts := *rollbackAccounts
 	g := startGrownSite(t.Context(), t, grownOptions{directLinks: true})
 	s1, s2 := g.servers["s1"], g.servers["s2"]
 	users, homes := make([]string, accounts), make([]string, accounts)
