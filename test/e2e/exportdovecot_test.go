@@ -70,6 +70,29 @@ func TestExportHasWhatOnlyDovecotKnows(t *testing.T) {
 	})
 }
 
+// TestExportSkipsLinkedFolder: Dovecot follows such a link, which may lead to the mail of another user.
+func TestExportSkipsLinkedFolder(t *testing.T) {
+	harness.Long(t)
+	s := newSite(t)
+	for name, layout := range map[string]struct{ location, prefix string }{
+		"utf8":  {"maildir:~/Maildir:UTF-8", "/Maildir/."},
+		"sdbox": {"sdbox:~/sdbox", "/sdbox/mailboxes/"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			u := newLayoutUser(t, s, "mail_location = "+layout.location)
+			other := s.account(t, "other.test", name, vmailID)
+			fillFolder(t, u.login(t, u.name, nil), "Work")
+			fillFolder(t, u.login(t, name+"@other.test", nil), "Secret")
+			link := u.home + layout.prefix + "Link"
+			ok(t, "linking the folder", os.Symlink(other+layout.prefix+"Secret", link))
+			u.wantTen(t, "Link", "the link")
+			if contents := u.exportZip(t, false, link); contents["Link"] != "" || strings.Count(contents["Work"], "\nSubject: invoice") != 10 {
+				t.Errorf("the zip has %s", contents["SHA256SUMS"])
+			}
+		})
+	}
+}
+
 func TestExportOfBackupHasAllTags(t *testing.T) {
 	harness.Long(t)
 	s := newBackedUpSiteWithTrash(t)

@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -33,6 +35,28 @@ func (u *User) DirOf(ctx context.Context, name string) (string, error) {
 		return "", err
 	}
 	return u.path(ctx, "mailbox", name)
+}
+
+// LinkOf returns the symbolic link through which Dovecot reaches a folder, or "". It may lead to another user's mail.
+// A link to the mail location itself does not count, nor does one at the top of the home.
+func (u *User) LinkOf(ctx context.Context, name string) (string, error) {
+	rows, err := u.Run(ctx, "mailbox path -t mailbox", name)
+	if exitCode(err) == exitNoFolder {
+		return "", nil
+	} else if len(rows) != 1 {
+		return "", err
+	}
+	for path := rows[0].Path; path != filepath.Dir(path); path = filepath.Dir(path) {
+		if info, err := os.Lstat(path); err != nil || info.Mode().Type() != fs.ModeSymlink {
+			continue
+		}
+		parent := resolved(filepath.Dir(path))
+		isBelowHome := parent != u.Home && mountpoint.Within(parent, u.Home) && !mountpoint.Within(u.Root, resolved(path))
+		if mountpoint.Within(parent, u.Root) || isBelowHome {
+			return filepath.Join(parent, filepath.Base(path)), nil
+		}
+	}
+	return "", nil
 }
 
 // NameFor returns the name of the folder that has a directory. Unless the layout is Indexed, the folder need not exist.

@@ -225,10 +225,15 @@ func (x *export) countShown(ctx context.Context) map[string]int64 {
 }
 
 func (x *export) writeServed(ctx context.Context) error {
-	box := &served{user: x.account.user, only: x.account.only}
+	box := &served{user: x.account.user, only: x.account.only, links: map[string]string{}}
 	listed, err := list(ctx, box, nil)
 	if err != nil {
 		return err
+	}
+	for _, link := range slices.Compact(slices.Sorted(maps.Values(box.links))) {
+		if link != "" {
+			x.account.skip(link, "it is a symbolic link")
+		}
 	}
 	return x.writeFolders(ctx, box, listed)
 }

@@ -25,15 +25,26 @@ type served struct {
 	user *doveadm.User
 	only []string // the levels of the selected folder
 
-	unreadable int // messages since the last one that Dovecot could read
+	links      map[string]string // the result of LinkOf, by folder
+	unreadable int               // messages since the last one that Dovecot could read
 }
 
 func (s *served) folders(ctx context.Context) (folders []*folder, _ error) {
 	shown, err := s.user.Folders(ctx, s.only)
-	for _, f := range shown {
-		folders = append(folders, &folder{id: f.Name, levels: f.Levels, stamp: fmt.Sprint(f.State)})
+	if err != nil {
+		return nil, err
 	}
-	return folders, err
+	for _, f := range shown {
+		if _, known := s.links[f.Name]; !known {
+			if s.links[f.Name], err = s.user.LinkOf(ctx, f.Name); err != nil {
+				return nil, err
+			}
+		}
+		if s.links[f.Name] == "" {
+			folders = append(folders, &folder{id: f.Name, levels: f.Levels, stamp: fmt.Sprint(f.State)})
+		}
+	}
+	return folders, nil
 }
 
 // messages asks for no size, which would make Dovecot decrypt each text.
