@@ -199,18 +199,20 @@ func tryEscapes(t *testing.T, h holder) {
 	h.job("failed", "POST", "/account/restore?name=own.example/left", `{"same_owner": true}`)
 	h.expect(404, "GET", "/account?name=own.example/left", "")
 	rollback := `{"dry_run": true, "at": "` + time.Now().Format(time.RFC3339Nano) + `"}`
-	for action, body := range map[string]string{"export": "", "restore": "", "rollback": rollback} { // Dovecot would follow the links
+	for action, body := range map[string]string{"export": "", "restore": "", "search": "", "rollback": rollback} { // Dovecot would follow the links
 		for _, name := range []string{"own.example/linked", "own.example/taken"} {
 			h.job("failed", "POST", "/account/"+action+"?name="+name, body, "does not lead into the domains")
 		}
 	}
 	// The second pass finds a new account under the old name.
 	for _, name := range []string{"own.example/left", "own.example/left", "own.example/linked"} {
-		id, found := h.search(name, `{"same_owner": true}`)
-		if slices.ContainsFunc(found, secrets.MatchString) || name == "own.example/left" && len(found) > 0 {
-			t.Errorf("a search in %s finds %q", name, found)
+		if name == "own.example/left" {
+			id, found := h.search(name, `{"same_owner": true}`)
+			if len(found) > 0 {
+				t.Errorf("a search in %s finds %q", name, found)
+			}
+			h.send("POST", "/account/restore?wait=60&name="+name, `{"search": "`+id+`"}`)
 		}
-		h.send("POST", "/account/restore?wait=60&name="+name, `{"search": "`+id+`"}`)
 		for _, r := range routes {
 			if !strings.Contains(r.path, "NAME") || r.operation == "renameAccount" {
 				continue

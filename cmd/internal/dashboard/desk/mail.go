@@ -143,6 +143,9 @@ func (c Caller) Search(ctx context.Context, path string, q lostmail.Query) (Job,
 			return Job{}, err
 		}
 		return c.start(job.Spec{Kind: KindSearch, Request: q}, name, func(ctx context.Context, run job.Run) (Result, error) {
+			if err := c.checkLinks(ctx, name); err != nil {
+				return Result{}, err
+			}
 			origin, err := c.desk.originOf(ctx, name)
 			if err != nil {
 				return Result{}, err
