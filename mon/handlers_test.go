@@ -25,7 +25,7 @@ func TestClientCommands(t *testing.T) {
 			allowed = append(allowed, h.Name)
 		}
 	}
-	const want = "status, upgrade conversion, audit add, backup status, backup report pending, erasure announce, ship report pending, backup report verified, backup report result, backup report running, backup report expected, ship report end, ship report verified, backup report key, key holders, backup report needed, backup report forked, backup report, ship report uncovered, ship report forked, ship report ahead, ship report replaced, ship report, alerts kept, alerts resume, mail-servers report, growth get, growth record, growth baseline, s3 keys, s3 keys, s3 tempurl-secret, s3 bind"
+	const want = "status, upgrade conversion, audit add, access ls, backup status, backup report pending, erasure announce, ship report pending, backup report verified, backup report result, backup report running, backup report expected, ship report end, ship report verified, backup report key, key holders, backup report needed, backup report forked, backup report, ship report uncovered, ship report forked, ship report ahead, ship report replaced, ship report, alerts kept, alerts resume, mail-servers report, growth get, growth record, growth baseline, s3 keys, s3 keys, s3 tempurl-secret, s3 bind"
 	if got := strings.Join(allowed, ", "); got != want {
 		t.Errorf("a client may send: %s", got)
 	}
