@@ -31,13 +31,7 @@ func (r *Result) nameUnseen(account string, box *dovecot.Mailbox, strayDirs []st
 
 // shows reports whether the settings give the user a Maildir folder.
 func shows(box *dovecot.Mailbox, folder string) bool {
-	inOtherNamespace := func(n dovecot.Namespace) bool {
-		if !filepath.IsAbs(n.Path) {
-			return false
-		}
-		resolved, err := mountpoint.Resolve(n.Path)
-		return mountpoint.Within(folder, n.Path) || err == nil && mountpoint.Within(folder, resolved)
-	}
+	inOtherNamespace := func(n dovecot.Namespace) bool { return mountpoint.Within(folder, n.Path) }
 	switch {
 	case folder == box.Root, folder == box.Inbox, slices.ContainsFunc(box.Shared, inOtherNamespace):
 		return true

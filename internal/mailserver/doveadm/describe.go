@@ -100,6 +100,11 @@ func (s *Server) lookUp(ctx context.Context, name string) (*dovecot.Mailbox, err
 			return nil, err
 		}
 	}
+	for i, ns := range m.Shared {
+		if filepath.IsAbs(ns.Path) {
+			m.Shared[i].Path = resolved(ns.Path)
+		}
+	}
 	return m, nil
 }
 

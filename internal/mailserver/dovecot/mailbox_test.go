@@ -102,8 +102,9 @@ func TestDescribeIsTheSameInBothVersions(t *testing.T) {
 	want := Mailbox{
 		User: "al@x.org", Home: "/mail/al", Format: "maildir", Layout: MaildirPlus, Root: "/mail/al/Maildir", Inbox: "/mail/al/in",
 		UTF8: true, Prefix: "INBOX/", Separator: "/", Control: "/ctl/x.org/al", Sieve: []string{"/mail/al/sv"},
-		Compressed: true, Encrypted: true, SpecialUse: map[string][]string{`\Sent`: {"INBOX/Sent Items", "INBOX/Sent"}},
-		Shared: []Namespace{{"public", "Public/", "/mail/public"}},
+		Compressed: true, Encrypted: true, Decompresses: true, Decrypts: true,
+		SpecialUse: map[string][]string{`\Sent`: {"INBOX/Sent Items", "INBOX/Sent"}},
+		Shared:     []Namespace{{"public", "Public/", "/mail/public"}},
 	}
 	for _, text := range []string{
 		header23 + own(`\Sent`) + `mail_location = maildir:~/Maildir:INBOX=~/in:UTF-8:CONTROL=/ctl/%d/%n

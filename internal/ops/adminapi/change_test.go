@@ -25,7 +25,7 @@ import (
 var unaudited = map[string]string{
 	"Where": "readOnly", "Top": "readOnly", "GetQuota": "readOnly", "ListQuotas": "readOnly", "Usage": "readOnly", "ListTrash": "readOnly",
 	"StatTrashed": "readOnly", "HealthCodes": "readOnly", "PathOfDir": "readOnly", "QuotasOfDir": "readOnly", "ReadTrashed": "readOnly", "SeekTrashed": "readOnly",
-	"WasRestored": "readOnly", "WhyNotWriter": "readOnly",
+	"WasRestored": "readOnly", "WhyNotWriter": "readOnly", "DescribeDirectories": "readOnly",
 
 	"Drop": "maintenance", "Warmup": "maintenance", "Convert": "maintenance", "Backup": "maintenance",
 	"Scrub": "maintenance", "Rewrapped": "maintenance", "TrackDevice": "maintenance", "Verified": "maintenance",

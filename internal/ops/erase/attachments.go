@@ -128,7 +128,7 @@ func (f *finder) indexesOf(lives []*life, parts []doveadm.Leftover) (files []str
 	}
 	for _, dir := range dirs {
 		_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error { // without its index, an attachment stays
-			if err == nil && e.Type().IsRegular() && slices.Contains([]string{"dovecot.index", "dovecot.index.log"}, e.Name()) {
+			if err == nil && e.Type().IsRegular() && slices.Contains([]string{maildir.IndexFile, maildir.IndexLogFile}, e.Name()) {
 				files = append(files, path)
 			}
 			return nil
