@@ -169,7 +169,7 @@ func TestStandby(t *testing.T) {
 	// Both sites accept mail while the replicator is down.
 	replicator.Kill()
 	a.must(os.Mkdir(standby+"/late.org", 0o755))
-	b.run("key", "encrypt", standby+"/late.org")
+	b.run("key", "encrypt", "--skip-client", "client.early", standby+"/late.org") // that mount is gone, and had no key file
 	stranded := map[string]string{"late.org/user/cur/first": "secret", sealedAccount + "/cur/stranded": oldText(10, 100_000), plainAccount + "/cur/stranded": oldText(11, 900), "secret.org/new-user/cur/first": "first"}
 	a.write(standby, stranded, map[string]string{})
 	a.write(standby, map[string]string{plainAccount + "/filter.sieve": "keep;", plainAccount + "/cur/twin": "at b", plainAccount + "/cur/spam": "spam", "secret.org/leaver/cur/late": "late"}, map[string]string{})
