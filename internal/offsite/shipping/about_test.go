@@ -16,6 +16,9 @@ func TestShippedUsersFollowChanges(t *testing.T) {
 	cache := AboutCache{
 		Describe: func(context.Context) (About, error) { return About{Session: session}, failure },
 		Users: func(_ context.Context, _ []string, _ map[string]string, answer any) error {
+			if _, isForTokens := answer.(*monapi.AccessTokens); isForTokens {
+				return nil
+			}
 			b, err := json.Marshal(current)
 			if version, ok := answer.(*string); ok {
 				*version = string(b)
