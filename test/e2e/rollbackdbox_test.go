@@ -32,6 +32,8 @@ type dboxDamage struct {
 	later  bool   // the script delivers the message "later"
 	// uncommitted makes the backup catch an append of the size of "fresh", which Dovecot then takes back.
 	uncommitted bool
+	// flagless means that "fresh" returns, but that a rebuild has dropped its flags from the index.
+	flagless bool
 }
 
 const (
@@ -99,7 +101,7 @@ func TestRollbackOfDamagedSdbox(t *testing.T) {
 		"newer":      {script: "doveadm fetch guid all; echo pay us >u.9"},
 		"newer text": {script: inPlace + "u.9"},
 		"cut":        {script: "truncate -s 60 u.9"},
-		"ransomware": {script: "echo pay us >u.9; mv u.9 u.9.locked; resync"},
+		"ransomware": {script: "echo pay us >u.9; mv u.9 u.9.locked; resync", flagless: true},
 		"purged":     {script: "echo pay us >u.9" + purgeTrash, lost: named},
 	})
 }
@@ -178,7 +180,11 @@ func (s backedUpSite) rollsBackDamage(t *testing.T, format string, c dboxDamage)
 	if !fails {
 		harness.Run(t, append(args, "--dry-run")...)
 	}
-	wantOutput(t, fails, c.lost, append(args, "--yes")...)
+	if c.flagless {
+		wantOutput(t, true, "1 message may lack flags", append(args, "--yes")...)
+	} else {
+		wantOutput(t, fails, c.lost, append(args, "--yes")...)
+	}
 	wantOutput(t, fails, again, append(args, "--yes")...)
 	view().wantRolledBack(t, u.name, before, accountView{}, arrived...)
 	if shown := strings.Join(view().messages, "\n"); strings.Contains(shown, "pay us") {
