@@ -44,7 +44,7 @@ func TestWrongKeyFile(t *testing.T) {
 	writeAccount(t, early.Mount+"/plain.test/carol")
 	succeeds(t, os.Mkdir(early.Mount+"/example.org", 0o755))
 	good := harness.Start(t, harness.Options{Conf: c.Conf, Args: []string{"-o", "key-file=" + right}})
-	harness.Run(t, "key", "encrypt", good.Mount+"/example.org")
+	harness.Run(t, "key", "encrypt", "--skip-client", "admin", good.Mount+"/example.org") // it would refuse because of the early mount
 
 	if err := os.Mkdir(early.Mount+"/example.org/alice", 0o700); !errors.Is(err, unix.EAGAIN) {
 		t.Errorf("mkdir on a running mount with the wrong key file: %v, want EAGAIN", err)
