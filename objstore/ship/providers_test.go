@@ -165,6 +165,19 @@ func TestBackupWaitsForUnlockedPrune(t *testing.T) {
 	})
 }
 
+// Release 0.7 writes its lock during the only batch, and does not wait at the gate.
+func TestUnlockedPruneNoticesBackupWithoutGate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, bucket := withExpiredBackup(t, 3)
+		bucket.excess = 1
+		bucket.onDelete = func() { must(t, bucket.Store.Put(t.Context(), lockPrefix+"backup", nil)) }
+		_, err := b.open().Prune(t.Context(), time.Second, "prune")
+		if repairs := b.objects(repairPrefix); !errors.Is(err, ErrLocked) || len(repairs) != 1 {
+			t.Errorf("the prune returns %v, with the repair requests %q", err, repairs)
+		}
+	})
+}
+
 func TestPruneOverQuotaNeedsGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, bucket := withExpiredBackup(t, 3)

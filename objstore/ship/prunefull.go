@@ -73,22 +73,46 @@ func (bs *Backups) pruneFull(ctx context.Context, retention time.Duration, write
 
 // deleteUnlocked deletes objects that none of the backups with the given times needs.
 func (bs *Backups) deleteUnlocked(ctx context.Context, times []time.Time, names []string) error {
-	ctx, cancel := context.WithTimeout(ctx, unlockedTime)
+	batchCtx, cancel := context.WithTimeout(ctx, unlockedTime)
 	defer cancel()
-	if err := bs.checkExcluded(ctx); err != nil {
-		return err
-	}
-	if err := bs.checkNoNewBackup(ctx, times); err != nil {
+	if err := bs.checkUnused(batchCtx, times); err != nil {
 		return err
 	}
 	// Manifests go first, so that an interruption leaves no incomplete backup.
 	manifests := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasPrefix(name, backupPrefix) })
-	for _, batch := range [][]string{manifests, names[len(manifests):]} {
-		if err := discard.ExpiredBackups.Remove(ctx, bs.store, batch); err != nil {
-			return fmt.Errorf("delete expired objects: %w", err)
-		}
+	err := discard.ExpiredBackups.Remove(batchCtx, bs.store, manifests)
+	if err == nil {
+		err = discard.ExpiredBackups.Remove(batchCtx, bs.store, names[len(manifests):])
 	}
-	return nil
+	if err != nil {
+		err = fmt.Errorf("delete expired objects: %w", err)
+	}
+	return errors.Join(err, bs.checkAfterBatch(ctx, times))
+}
+
+// checkAfterBatch requests a repair unless it can show that no backup began during a batch.
+// A backup of release 0.7 does not wait at the gate, and may have relied on an object of the batch.
+func (bs *Backups) checkAfterBatch(ctx context.Context, times []time.Time) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unlockedTime)
+	defer cancel()
+	err := bs.checkUnused(ctx, times)
+	if err == nil {
+		return nil
+	}
+	remedy := "run one more backup after it"
+	if bs.RequestRepair(ctx, nil) != nil {
+		remedy += ", with --full"
+	}
+	return fmt.Errorf("%w; a backup that began during the prune may lack objects, so %s", err, remedy)
+}
+
+// checkUnused fails with ErrLocked if the location has a lock or a new backup. It looks
+// for the lock first, because a backup releases that only after it has written its manifest.
+func (bs *Backups) checkUnused(ctx context.Context, times []time.Time) error {
+	if err := bs.checkExcluded(ctx); err != nil {
+		return err
+	}
+	return bs.checkNoNewBackup(ctx, times)
 }
 
 // checkExcluded fails with ErrLocked if the location has a lock that may be valid, or had one since its gate was closed.
@@ -112,7 +136,7 @@ func (bs *Backups) checkExcluded(ctx context.Context) error {
 	return err
 }
 
-// checkNoNewBackup finds a backup after which a second prune has closed the gate again.
+// checkNoNewBackup finds a backup that has left the gate closed, or after which a second prune has closed it again.
 func (bs *Backups) checkNoNewBackup(ctx context.Context, known []time.Time) error {
 	times, err := bs.sortedTimes(ctx)
 	if err != nil {
