@@ -262,6 +262,8 @@ func TestEraseDeletesAttachments(t *testing.T) {
 			others := filesBelow(t, dir)
 			saveWithDoveadm(t, u, messageWithPhoto(1))
 			saveWithDoveadm(t, u, messageWithPhoto(2))
+			byHand := s.account(t, "layouts.test", "byhand", vmailID)
+			must(t, 0, "cp", "-a", u.home+"/.", byHand)
 			u.doveadm(t, "altmove", "-u", u.name, "mailbox", "INBOX", "uid", "2")
 
 			own, copied := filesBelow(t, dir), u.home+".copy"
@@ -270,6 +272,9 @@ func TestEraseDeletesAttachments(t *testing.T) {
 			harness.Run(t, "erase", "--yes", "--dovecot-conf", u.conf, copied)
 			if left := filesBelow(t, dir); !slices.Equal(left, own) {
 				t.Fatalf("the erasure of a copy has left %q of %q", left, own)
+			}
+			if out := harness.Run(t, "erase", "--yes", "--dovecot-conf", u.conf, byHand); !slices.Equal(filesBelow(t, dir), own) || !strings.Contains(out, "in the store has the same messages") {
+				t.Fatalf("the erasure of a copy that cp has made has left %q of %q:\n%s", filesBelow(t, dir), own, out)
 			}
 
 			out := harness.Run(t, "erase", "--yes", "--dovecot-conf", u.conf, u.home)

@@ -15,7 +15,7 @@ import (
 	"pillarbox/objstore"
 )
 
-// AttrPrefix begins the attributes with notes. A holder has up to 256, because one would soon be full.
+// AttrPrefix begins the attributes with notes. Each copy has its own, so that simultaneous moves do not replace each other's notes.
 const AttrPrefix = objstore.LocalAttrPrefix + "copies."
 
 // Note describes a copy.
@@ -26,7 +26,7 @@ type Note struct {
 
 // Attr returns the name of the attribute for the notes with a To.
 func Attr(to string) string {
-	return fmt.Sprintf("%s%02x", AttrPrefix, byte(crc32.ChecksumIEEE([]byte(to))))
+	return fmt.Sprintf("%s%08x", AttrPrefix, crc32.ChecksumIEEE([]byte(to)))
 }
 
 // Parse takes the value of an attribute, or several values in a row. It skips damaged notes.

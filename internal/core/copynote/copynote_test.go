@@ -24,7 +24,7 @@ func FuzzParse(f *testing.F) {
 func TestStoredForm(t *testing.T) {
 	first, second := Note{"/example.org/alice", "."}, Note{"/example.org/b\xffb", "2027/b\xffb"}
 	value := Add(Add(nil, first), first, second)
-	if string(value) != "/example.org/alice\x00.\x00/example.org/b\xffb\x002027/b\xffb\x00" || Attr(".") != AttrPrefix+"42" {
+	if string(value) != "/example.org/alice\x00.\x00/example.org/b\xffb\x002027/b\xffb\x00" || Attr(".") != AttrPrefix+"0ed4e242" {
 		t.Errorf("%s has %q", Attr("."), value)
 	}
 	if left := Parse(Remove(value, ".")); !slices.Equal(left, []Note{second}) {

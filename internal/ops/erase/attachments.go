@@ -2,6 +2,7 @@ package erase
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"io/fs"
@@ -39,8 +40,10 @@ func (f *finder) addAttachments(ctx context.Context, o *Outside, lives []*life, 
 			}
 		}
 	}
-	complete = f.addAttachmentsOf(ctx, o, live, f.indexesOf(lives, parts)) && complete
-	complete = f.addAttachmentsOf(ctx, o, removed, nil) && complete
+	for _, found := range []attachments{f.attachmentsOf(ctx, o.Path, live, f.indexesOf(lives, parts)), f.attachmentsOf(ctx, o.Path, removed, nil)} {
+		o.files = append(o.files, found.own...)
+		complete = complete && len(found.doubtful) == 0 && found.err == nil
+	}
 	if o.isMail = len(o.files) > 0; !complete && o.Doubt == "" {
 		o.Doubt = "all users share it, and only a readable message tells which files are its own"
 	}
@@ -48,8 +51,14 @@ func (f *finder) addAttachments(ctx context.Context, o *Outside, lives []*life, 
 
 func hasMessages(p doveadm.Leftover) bool { return p.IsMail && !p.IsAttachments && exists(p.Path) }
 
-func (f *finder) addAttachmentsOf(ctx context.Context, o *Outside, files []mailFile, indexes []string) bool {
-	complete := true
+// attachments are the files to which some messages refer.
+type attachments struct {
+	own      []string
+	doubtful []string // they may be another recipient's
+	err      error    // of the first file that was unreadable
+}
+
+func (f *finder) attachmentsOf(ctx context.Context, dir string, files []mailFile, indexes []string) (a attachments) {
 	ofSdbox := map[[2]string]int{} // how many messages have an attachment and a UID
 	for _, file := range files {
 		uid, isSdbox := strings.CutPrefix(file.name, maildir.SdboxPrefix)
@@ -58,14 +67,17 @@ func (f *finder) addAttachmentsOf(ctx context.Context, o *Outside, files []mailF
 		}
 		err := f.eachRecord(ctx, file, func(r dboxfile.Record) {
 			for _, path := range r.Attachments() {
-				if path = filepath.Join(o.Path, path); isSdbox {
+				if path = filepath.Join(dir, path); isSdbox {
 					ofSdbox[[2]string{path, uid}]++
 				} else if isAttachment(path) && exists(path) {
-					o.files = append(o.files, path)
+					a.own = append(a.own, path)
 				}
 			}
 		})
-		complete = complete && err == nil
+		a.err = cmp.Or(a.err, err, context.Cause(ctx))
+		if ctx.Err() != nil {
+			return a
+		}
 	}
 	// A copy of the message in another account differs only in the GUID of its folder, and perhaps in its UID.
 	// The account's own file may be gone, after an earlier erasure.
@@ -80,11 +92,13 @@ func (f *finder) addAttachmentsOf(ctx context.Context, o *Outside, files []mailF
 	for key, found := range candidates {
 		own := slices.DeleteFunc(slices.Clone(found), func(file string) bool { return !folders[folderOf(file)] })
 		if len(own) <= ofSdbox[key] {
-			o.files = append(o.files, own...)
+			a.own = append(a.own, own...)
 		}
-		complete = complete && len(own) == min(len(found), ofSdbox[key])
+		if len(own) != min(len(found), ofSdbox[key]) {
+			a.doubtful = append(a.doubtful, found...)
+		}
 	}
-	return complete
+	return a
 }
 
 func isAttachment(path string) bool { return maildir.HasRole(filepath.Base(path), maildir.Attachment) }

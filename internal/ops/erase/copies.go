@@ -137,23 +137,6 @@ func (s *survey) copyPlace(c *copied) *Outside {
 	return o
 }
 
-// isSharedWithOther reports whether an account that stays is the original or a copy of a life. Their messages then have the same attachments.
-func (f *finder) isSharedWithOther(l *life) bool {
-	stays := func(other *life) bool { return other.isAccount() && other.where != inBackups && !f.isErased[other] }
-	own := identities{}
-	own.add(slices.Concat(l.ids, l.former)...)
-	if slices.ContainsFunc(f.lives, func(other *life) bool { return stays(other) && (own.hasAny(other.ids) || own.hasAny(other.former)) }) {
-		return true
-	}
-	return slices.ContainsFunc(f.allNotes, func(c *copied) bool {
-		isOriginal := func(other *life) bool {
-			return stays(other) && slices.ContainsFunc(other.paths, func(p string) bool { return overlap(p, c.from) })
-		}
-		hasCopy := c.covers(l) || c.holder == l
-		return hasCopy && slices.ContainsFunc(f.lives, isOriginal)
-	})
-}
-
 // hasKeptCopy reports whether the admin has kept a copy of an address.
 func (f *finder) hasKeptCopy(address string) bool {
 	return slices.ContainsFunc(f.keptCopies, func(c *copied) bool { return overlap(c.from, address) })

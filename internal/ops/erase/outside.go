@@ -51,10 +51,10 @@ func (o *Outside) Title() string {
 // finder collects the places outside some accounts.
 type finder struct {
 	*survey
-	isCopy               bool
-	isErased             map[*life]bool
-	allNotes, keptCopies []*copied
-	staying              map[string][]*life // the accounts that are not erased, by the login names that their paths suggest
+	isCopy     bool
+	isErased   map[*life]bool
+	keptCopies []*copied
+	staying    map[string][]*life // the accounts that are not erased, by the login names that their paths suggest
 
 	places []*Outside
 	inner  map[*copied]*Outside // some of the places
@@ -65,7 +65,7 @@ type finder struct {
 func (s *survey) findOutside(ctx context.Context, erased []*life, inner []*copied, addresses ...string) *finder {
 	f := &finder{
 		survey: s, isCopy: slices.ContainsFunc(s.locations, (*location).isForeign), isErased: map[*life]bool{},
-		allNotes: s.notes(), keptCopies: s.keptCopies(erased, inner), staying: map[string][]*life{}, inner: map[*copied]*Outside{},
+		keptCopies: s.keptCopies(erased, inner), staying: map[string][]*life{}, inner: map[*copied]*Outside{},
 	}
 	taken, users := map[string]bool{}, map[string][]*life{}
 	for _, l := range erased {
@@ -104,6 +104,7 @@ func (s *survey) findOutside(ctx context.Context, erased []*life, inner []*copie
 			f.addDovecot(ctx, p, users[p])
 		}
 	}
+	f.spareSharedAttachments(ctx)
 	return f
 }
 
@@ -166,7 +167,7 @@ func (f *finder) addDovecot(ctx context.Context, address string, lives []*life) 
 func (f *finder) addParts(ctx context.Context, account string, parts []doveadm.Leftover, lives []*life) {
 	for _, part := range parts {
 		o := &Outside{Name: "Dovecot's " + part.Name, Path: part.Path, nameless: account != f.Path}
-		isPattern, rival := strings.Contains(part.Path, "%"), f.otherUserOf(part, account, lives)
+		isPattern, rival := strings.Contains(part.Path, "%"), f.otherUserOf(part, account)
 		part.Own = part.Own && rival == ""
 		if _, err := os.Lstat(part.Path); errors.Is(err, fs.ErrNotExist) && !isPattern || part.Own && f.addStored(part.Path) {
 			continue
@@ -195,15 +196,13 @@ func (f *finder) addParts(ctx context.Context, account string, parts []doveadm.L
 }
 
 // otherUserOf names something that is not erased, and may depend on a part of an account's user. It returns "" if there is none.
-func (f *finder) otherUserOf(part doveadm.Leftover, account string, lives []*life) string {
+func (f *finder) otherUserOf(part doveadm.Leftover, account string) string {
 	namesakes := f.staying[part.GuessedUser]
 	switch {
 	case len(namesakes) > 0:
 		return "the account " + f.Root() + namesakes[0].path
 	case f.hasKeptCopy(strings.TrimPrefix(account, f.Root())):
 		return "a copy of the account"
-	case part.IsAttachments && slices.ContainsFunc(lives, f.isSharedWithOther):
-		return "another account with the same messages"
 	}
 	return ""
 }
