@@ -269,7 +269,43 @@ func TestImportOfSiteLeavesNoPlainText(t *testing.T) {
 		t.Error("the refused import has created the Maildir")
 	}
 	ok(t, "removing the plain message", os.Remove(src+"/"+maildir+"/new/1700000001.b"))
-	u.importInto(t, false, "copied: 1,", src, s.mail)
+	u.importInto(t, true, "its key cannot be tested", src, s.mail)
+	u.importInto(t, false, "copied: 1,", src, s.mail, "--force")
+}
+
+// TestImportOfSiteTestsKeys copies a home whose messages have two keys, of which Dovecot has only one at first.
+func TestImportOfSiteTestsKeys(t *testing.T) {
+	s := newSite(t)
+	ok(t, "chown", os.Chown(s.mail, vmailID, vmailID))
+	keys := func(setting, name string) string {
+		if path := s.base + "/" + name; !exists(path) {
+			must(t, 0, "openssl", "genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", path)
+			must(t, 0, "openssl", "pkey", "-in", path, "-pubout", "-out", path+".pub")
+		}
+		return fmt.Sprintf("plugin {\nmail_crypt_save_version = 2\nmail_crypt_global_private_key%s = <%s/%s\nmail_crypt_global_public_key = <%[2]s/%[3]s.pub\n}\n", setting, s.base, name)
+	}
+	for _, format := range []string{"maildir", "sdbox"} {
+		t.Run(format, func(t *testing.T) {
+			storage := "mail_plugins = quota mail_crypt\nmail_location = " + format + ":~/Maildir\n"
+			var u layoutUser
+			for _, key := range []string{"old", "new"} {
+				u = newLayoutUser(t, s, storage+keys("", key))
+				saveWithDoveadm(t, u, note(key))
+			}
+			src := s.base + "/" + format
+			mkdir(t, src, vmailID, 0o755)
+			must(t, 0, "mv", u.home, src)
+			u.importInto(t, true, "Dovecot cannot read it as "+u.name, src, filepath.Dir(u.home))
+			if exists(u.home) {
+				t.Fatal("the refused import has created the home")
+			}
+			u.dovecot = startDovecot(t, &site{base: newBase(t), mail: s.mail, dovecotSettings: storage + keys("2", "old") + keys("", "new")})
+			u.importInto(t, false, "copied: ", src, filepath.Dir(u.home))
+			if texts := u.doveadm(t, "fetch", "-u", u.name, "body", "all"); !strings.Contains(texts, "text of old") || !strings.Contains(texts, "text of new") {
+				t.Errorf("Dovecot shows:\n%s", texts)
+			}
+		})
+	}
 }
 
 // TestImportCreatesAMissingHome begins a new domain, whose next user the mail server must still be able to add.

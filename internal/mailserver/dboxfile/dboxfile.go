@@ -89,8 +89,13 @@ func (r Record) InInbox() Record {
 	return r
 }
 
+// Text returns the message as it is stored, which may be compressed or encrypted.
+func (r Record) Text() *io.SectionReader {
+	return io.NewSectionReader(r.from, r.Offset+leadSize, r.textSize)
+}
+
 func (r Record) copyText(w io.Writer) error {
-	_, err := io.CopyN(w, io.NewSectionReader(r.from, r.Offset+leadSize, r.textSize), r.textSize)
+	_, err := io.CopyN(w, r.Text(), r.textSize)
 	return err
 }
 

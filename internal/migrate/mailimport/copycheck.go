@@ -32,6 +32,8 @@ type copyCheck struct {
 
 	account  string           // of the last entry; the walk finishes one before the next
 	user     *dovecot.Mailbox // nil if the account needs no further look
+	keys     map[string]bool  // of mail_crypt, which Dovecot has shown to have for this user
+	untested []Notice         // they come last, so that they hide no other obstacle
 	unserved []string         // the accounts in which Dovecot does not look for mail
 }
 
@@ -57,7 +59,7 @@ func (c *copyCheck) check(ctx context.Context, e *entry) {
 	}
 	err := c.enter(ctx, c.opt.Store.AccountOf(path))
 	if err == nil && c.user != nil {
-		err = c.checkMail(e, path)
+		err = c.checkMail(ctx, e, path)
 	}
 	if err != nil {
 		c.user = nil
@@ -70,7 +72,7 @@ func (c *copyCheck) enter(ctx context.Context, account string) (err error) {
 	if account == c.account {
 		return nil
 	}
-	c.account, c.user = account, nil
+	c.account, c.user, c.keys = account, nil, map[string]bool{}
 	if account == "" {
 		return nil
 	}
@@ -90,9 +92,15 @@ func (c *copyCheck) enter(ctx context.Context, account string) (err error) {
 // isServed reports whether Dovecot has the user's mail in the store. It may still serve the source.
 func (c *copyCheck) isServed() bool { return c.user != nil && within(c.opt.Store.Point, c.user.Root) }
 
-// unconfirmed returns Report.Unconfirmed. The receiver may be nil.
-func (c *copyCheck) unconfirmed() string {
-	if c == nil || len(c.unserved) == 0 {
+// finish returns Report.Unconfirmed. The receiver may be nil.
+func (c *copyCheck) finish() (unconfirmed string) {
+	if c == nil {
+		return ""
+	}
+	for _, n := range c.untested {
+		c.note(n)
+	}
+	if len(c.unserved) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("Dovecot does not look for mail in %s yet, such as %q; point it at the store, and repeat the command with --dry-run to check its settings",
@@ -100,14 +108,14 @@ func (c *copyCheck) unconfirmed() string {
 }
 
 // checkMail takes the path that a file of mail will have.
-func (c *copyCheck) checkMail(e *entry, path string) error {
+func (c *copyCheck) checkMail(ctx context.Context, e *entry, path string) error {
 	if e.kind == mboxKind {
 		if way, err := c.user.Way(dovecot.AddMail); err != nil {
 			return err
 		} else if way != dovecot.Files {
 			return fmt.Errorf("because of Dovecot's setting %s, import the mail of each user by itself", c.user.Why(dovecot.AddMail))
 		}
-	} else if err := c.checkText(e); err != nil {
+	} else if err := c.checkText(ctx, e); err != nil {
 		return err
 	}
 	isOnePlainMaildir := c.box.user != nil && c.box.way == asFiles // see checkMailbox
@@ -188,9 +196,11 @@ func canRead(m *dovecot.Mailbox, st *unix.Stat_t) bool {
 	return st.Uid == m.UID || asGroup || st.Mode&unix.S_IROTH != 0
 }
 
-// checkText compares the encryption and the compression of a file with Dovecot's plugins. An earlier run has checked its own copies.
-func (c *copyCheck) checkText(e *entry) error {
-	if rec, known := c.journal.file(e.rel); known && rec.size == e.st.Size && rec.mtime == mtimeOf(&e.st) {
+// checkText compares the encryption and the compression of a file with Dovecot's plugins and keys. An earlier
+// run has checked its own copies. A dry run checks those too, because Dovecot may serve the store only now.
+func (c *copyCheck) checkText(ctx context.Context, e *entry) error {
+	rec, known := c.journal.file(e.rel)
+	if isCopied := known && rec.size == e.st.Size && rec.mtime == mtimeOf(&e.st); isCopied && !c.opt.DryRun {
 		return nil
 	}
 	head := firstMessage(e)
@@ -203,6 +213,9 @@ func (c *copyCheck) checkText(e *entry) error {
 		return fmt.Errorf("it is encrypted, and Dovecot does not load mail_crypt for %s; give Dovecot that plugin and the source's keys", m.User)
 	case !m.Decompresses && isCompressed(head):
 		return fmt.Errorf("it is compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin", m.User)
+	case isEncrypted(head) && !c.keys[keyIDOf(head)]:
+		c.keys[keyIDOf(head)] = true
+		return c.checkKey(ctx, e)
 	}
 	return nil
 }

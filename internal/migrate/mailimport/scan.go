@@ -82,7 +82,7 @@ func (r *run) scan(ctx context.Context, clashes *clashes) error {
 	if w.skippedFiles && r.rep.Files+r.rep.Mboxes+r.rep.EmlFiles == 0 {
 		r.note(Notice{Kind: Warning, Path: r.opt.Src, Obstacle: true, Reason: noMailAdvice})
 	}
-	r.rep.Unconfirmed = copies.unconfirmed()
+	r.rep.Unconfirmed = copies.finish()
 	err := r.twins.finish(ctx)
 	r.rep.Twins, r.rep.Moved = int64(len(r.twins.present)), int64(len(r.twins.misplaced))
 	return err

@@ -1,0 +1,113 @@
+package mailimport
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"pillarbox/internal/core/maildir"
+	"pillarbox/internal/mailserver/dboxfile"
+	"pillarbox/internal/mailserver/dovecot"
+)
+
+// keyIDOf returns the ID of the key with which mail_crypt has encrypted a message, or "" for an unknown header.
+//
+// Version 2 of the header has the magic, the version, flags and its length. The OIDs of two algorithms follow, in DER.
+// Then come the rounds, the length and the number of the keys, the first key's type, and its ID.
+func keyIDOf(head []byte) string {
+	const (
+		versionAt = len("CRYPTED\x03\x07")
+		oidsAt    = versionAt + 1 + 4 + 4
+		beforeID  = 4 + 4 + 1 + 1
+	)
+	if len(head) < oidsAt || head[versionAt] != 2 {
+		return ""
+	}
+	at := oidsAt
+	for range 2 {
+		if at+1 < len(head) {
+			at += 2 + int(head[at+1])
+		}
+	}
+	if at += beforeID; at+sha256.Size > len(head) {
+		return ""
+	}
+	return string(head[at : at+sha256.Size])
+}
+
+// checkKey has Dovecot decrypt a temporary copy of a file's first message.
+func (c *copyCheck) checkKey(ctx context.Context, e *entry) error {
+	if why := whyKeysAreUntestable(c.user); why != "" {
+		if len(c.keys) == 1 { // once for each account
+			c.untested = append(c.untested, Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: "it is encrypted, and its key cannot be tested, because " + why})
+		}
+		return nil
+	}
+	user, err := c.opt.Dovecot.User(ctx, c.account)
+	if err != nil {
+		return fmt.Errorf("cannot ask Dovecot for the keys of %s: %w", c.user.User, err)
+	}
+	read := false
+	err = user.Stage(c.opt.Log, func(dir string) error {
+		dir = filepath.Join(dir, "folder")
+		if err := stageFirstMessage(e.src, dir); err != nil {
+			return err
+		}
+		return user.Decode(ctx, dir, func(string, io.Reader) error { read = true; return nil })
+	})
+	if err == nil && !read {
+		err = errors.New("doveadm does not show it")
+	}
+	if err != nil {
+		return fmt.Errorf("it is encrypted, and Dovecot cannot read it as %s; give Dovecot the source's keys: %w", c.user.User, err)
+	}
+	return nil
+}
+
+func whyKeysAreUntestable(m *dovecot.Mailbox) string {
+	switch {
+	case m.Stopped:
+		return fmt.Sprintf("no running Dovecot knows the user %s; start Dovecot, or add the user", m.User)
+	case !m.GlobalKeys:
+		return fmt.Sprintf("Dovecot has no global key for %s; give it the source's, or check that the source includes the attributes with the folders' keys", m.User)
+	}
+	return ""
+}
+
+// stageFirstMessage creates a Maildir with a message, or with the first one of a dbox file.
+func stageFirstMessage(path, dir string) (err error) {
+	f, err := openFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	text := io.NewSectionReader(f, 0, info.Size())
+	if maildir.IsDboxFile(path) {
+		contents, err := dboxfile.Scan(f, info.Size())
+		if err != nil {
+			return err
+		} else if len(contents.Records) == 0 {
+			return errors.New("the dbox file has no intact message")
+		}
+		text = contents.Records[0].Text()
+	}
+	if err := os.MkdirAll(filepath.Join(dir, "new"), 0o700); err != nil {
+		return err
+	}
+	staged, err := os.OpenFile(filepath.Join(dir, "new", "1"), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(staged, text)
+	return errors.Join(err, staged.Close())
+}
