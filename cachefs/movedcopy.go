@@ -6,19 +6,38 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"pillarbox/internal/core/copynote"
 	"pillarbox/objstore"
 )
 
 // noteCopy follows a rename between volumes, which has failed. Programs such as mv then copy the directory and
-// remove the original, so only a note leads an erasure to the copy. An error must keep the program from copying.
+// remove the original, so only a note leads an erasure or a rollback to the copy. An error must keep the program from copying.
 func noteCopy(ctx context.Context, fs *FS, c objstore.Rename) error {
-	err := writeCopyNote(ctx, fs, c)
+	err := markMove(ctx, fs, c.OldParent.Volume(), c.NewParent.Volume())
+	if err == nil {
+		err = writeCopyNote(ctx, fs, c)
+	}
 	if errors.Is(err, objstore.NotPermitted) || objstore.Gone(err) { // a restricted client cannot see all paths
 		return nil
 	}
 	return err
+}
+
+// markMove ignores a move to or from a directory above accounts.
+func markMove(ctx context.Context, fs *FS, from, to objstore.VolumeID) error {
+	if from == objstore.RootVolume || to == objstore.RootVolume || from == to {
+		return nil
+	}
+	mark := func(vol objstore.VolumeID, name string, other objstore.VolumeID) error {
+		move := objstore.Move{Other: other, Time: time.Now().UnixNano()}
+		return fs.SetXattr(ctx, objstore.SetXattr{Ino: objstore.VolumeRoot(vol), Name: name, Value: move.Encode()})
+	}
+	if err := mark(from, objstore.MovedOutAttr, to); err != nil {
+		return err
+	}
+	return mark(to, objstore.MovedInAttr, from)
 }
 
 func writeCopyNote(ctx context.Context, fs *FS, c objstore.Rename) error {

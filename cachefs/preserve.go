@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/rare"
@@ -187,6 +188,8 @@ func (f *file) preserve(ctx context.Context, how edit) (exempt bool, _ error) {
 	case r.Attr.Ino != 0:
 		rare.Hit(rare.MailPreserved)
 		return !isDbox, nil
+	case how == appending && known == message:
+		return false, fs.markAppended(ctx, f.ino)
 	case isDbox || known == message || !certain:
 		return how != appending && !isDbox, nil
 	case how == appending:
@@ -195,6 +198,17 @@ func (f *file) preserve(ctx context.Context, how edit) (exempt bool, _ error) {
 	}
 	fs.mail.set(f.ino, notMail)
 	return true, nil
+}
+
+// markAppended takes a message that was written under its final name, so nobody knows whether it was complete.
+// It records a change without an earlier text, which makes a rollback name the file.
+func (fs *FS) markAppended(ctx context.Context, ino objstore.Ino) error {
+	lost := objstore.Overwrite{Copy: objstore.TrashID{Deleted: time.Now().UnixNano()}}
+	err := fs.SetXattr(ctx, objstore.SetXattr{Ino: ino, Name: objstore.OverwriteAttr, Value: lost.Encode(), CreateOnly: true})
+	if errors.Is(err, objstore.Exist) {
+		return nil
+	}
+	return err
 }
 
 // hasDboxSignature reads the committed start of a file. Certain is false if that fails.

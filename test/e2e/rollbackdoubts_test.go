@@ -1,9 +1,11 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -63,6 +65,9 @@ func TestRollbackNamesMailOfAnotherAccount(t *testing.T) {
 	if err == nil || !isNamed || strings.Contains(string(out), "the next backup is") {
 		t.Errorf("the rollback must name the message, and must not recommend its own backup: %v\n%s", err, out)
 	}
+	alone := slices.Clip(args[:len(args)-2])
+	wantOutput(t, true, fmt.Sprintf("last to %q", bob), append(alone, alice)...)
+	wantOutput(t, true, fmt.Sprintf("last from %q", alice), append(alone, bob)...)
 }
 
 func TestRollbackNamesGapOfTrash(t *testing.T) {

@@ -1,6 +1,7 @@
 package direct
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -99,35 +100,52 @@ func (s Source) Quota(ctx context.Context, dir objstore.Ino) (quota.Amount, erro
 }
 
 // Changes reads the attributes that record them. A damaged value counts as a loss at any time.
-func (s Source) Changes(ctx context.Context, a objstore.Attr) (c mailmerge.Changes, _ error) {
-	name := objstore.OverwriteAttr
+func (s Source) Changes(ctx context.Context, a objstore.Attr) (c mailmerge.Changes, err error) {
+	read := func(name string, take func(value []byte)) {
+		value, failure := s.FS.GetXattr(ctx, a.Ino, name)
+		if failure == nil {
+			take(value)
+		} else if !errors.Is(failure, objstore.NoAttr) {
+			err = cmp.Or(err, failure)
+		}
+	}
+	if a.Ino.IsVolumeRoot() {
+		read(objstore.TrashPurgedAttr, func(value []byte) { c.Purged = purgedOf(value) })
+		read(objstore.MovedInAttr, func(value []byte) { c.MovedIn = moveOf(value) })
+		read(objstore.MovedOutAttr, func(value []byte) { c.MovedOut = moveOf(value) })
+	}
 	if a.IsDir() {
-		name = objstore.TrashPurgedAttr
-	} else if a.HasXattr {
-		value, err := s.FS.GetXattr(ctx, a.Ino, objstore.FirstNameAttr)
-		if err != nil && !errors.Is(err, objstore.NoAttr) {
-			return c, err
-		}
-		c.FirstName = string(value)
-	}
-	value, err := s.FS.GetXattr(ctx, a.Ino, name)
-	switch {
-	case errors.Is(err, objstore.NoAttr):
-		return c, nil
-	case err != nil:
 		return c, err
-	case a.IsDir():
-		if c.Purged, err = strconv.ParseInt(string(value), 10, 64); err != nil {
-			c.Purged = math.MaxInt64
-		}
-		return c, nil
 	}
+	if a.HasXattr {
+		read(objstore.FirstNameAttr, func(value []byte) { c.FirstName = string(value) })
+	}
+	read(objstore.OverwriteAttr, func(value []byte) { c.Overwrite = overwriteOf(value) })
+	return c, err
+}
+
+func purgedOf(value []byte) int64 {
+	purged, err := strconv.ParseInt(string(value), 10, 64)
+	if err != nil {
+		return math.MaxInt64
+	}
+	return purged
+}
+
+func moveOf(value []byte) objstore.Move {
+	move, err := objstore.DecodeMove(value)
+	if err != nil {
+		move.Time = math.MaxInt64
+	}
+	return move
+}
+
+func overwriteOf(value []byte) *objstore.Overwrite {
 	o, err := objstore.DecodeOverwrite(value)
 	if err != nil {
 		o.Copy = objstore.TrashID{Deleted: math.MaxInt64}
 	}
-	c.Overwrite = &o
-	return c, nil
+	return &o
 }
 
 // Owner reads the identity of an account. The map is that of the same store.

@@ -26,6 +26,8 @@ type Changes struct {
 	Overwrite *objstore.Overwrite `json:",omitempty"` // of a mail file that was changed in place
 	FirstName string              `json:",omitempty"` // see objstore.FirstNameAttr
 	Purged    int64               `json:",omitempty"` // of an account's top; see objstore.TrashPurgedAttr
+
+	MovedIn, MovedOut objstore.Move `json:",omitzero"` // of an account's top
 }
 
 // ErrDamaged marks the failure of a file that nobody can read any more.

@@ -2,6 +2,7 @@ package rollback
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,9 +11,8 @@ import (
 	"pillarbox/objstore"
 )
 
-// checkTrashCoverage names an account whose trash may lack mail that was deleted or replaced after the requested time.
-// Nothing else has the mail that arrived after the snapshot.
-func (a *Account) checkTrashCoverage(ctx context.Context) error {
+// checkRecords names an account whose top records something that a rollback cannot undo.
+func (a *Account) checkRecords(ctx context.Context) error {
 	ino, err := a.Mount.InodeOf(ctx, a.Snapshot.Path)
 	if err != nil || ino == 0 {
 		return err
@@ -21,6 +21,12 @@ func (a *Account) checkTrashCoverage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return errors.Join(a.checkTrashCoverage(ctx, top), a.checkMoves(ctx, top.Changes))
+}
+
+// checkTrashCoverage names an account whose trash may lack mail that was deleted or replaced after the requested time.
+// Nothing else has the mail that arrived after the snapshot.
+func (a *Account) checkTrashCoverage(ctx context.Context, top merge.Inode) error {
 	complete, err := a.trashCompleteSince(ctx, top)
 	timeOf := func(nanos int64) string { return time.Unix(0, nanos).UTC().Format(time.RFC3339) }
 	switch {

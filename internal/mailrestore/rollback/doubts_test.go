@@ -1,12 +1,15 @@
 package rollback
 
 import (
+	"errors"
 	"fmt"
+	"path"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"pillarbox/cachefs"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/objstore"
 )
@@ -30,6 +33,28 @@ func (h *history) moveMaildir(to string) {
 		h.mkdir(inbox + dir)
 	}
 	h.rename(home+"/moved", to)
+}
+
+// moveAcross does what mv does between two accounts.
+func (h *history) moveAcross(from, to string) {
+	c := objstore.Rename{OldParent: h.stat(path.Dir(from)).Ino, OldName: path.Base(from), NewParent: h.stat(path.Dir(to)).Ino, NewName: path.Base(to)}
+	if err := h.files.FS.Rename(h.Context(), c); !errors.Is(err, objstore.CrossVolume) {
+		h.Fatalf("the rename returns %v", err)
+	}
+	h.create(to, h.read(from))
+	h.remove(from)
+}
+
+func TestMoveBeforeBackupIsNoDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, nil)
+		h.addAccount("/bob")
+		h.moveAcross(h.deliverNote("older"), "/bob/given")
+		h.backUp()
+		if lines := linesOf(h.mustRollBack(false)); len(lines) > 0 {
+			t.Errorf("the rollback reports %q", lines)
+		}
+	})
 }
 
 // TestDoubtsAreNamed damages an account with one older and one newer message. The dry run and each repetition must fail too.
@@ -56,6 +81,24 @@ func TestDoubtsAreNamed(t *testing.T) {
 		"an older message in its place": {want: "it has replaced a file with another text", damage: func(h *history, older, newer string) { h.rename(older, newer) }},
 		"a newer message in its place": {want: "it has replaced a file with another text", damage: func(h *history, _, newer string) {
 			h.rename(newer, h.deliverNote("newest"))
+		}},
+		"an append to a message that was written in place": {want: "overwritten", damage: func(h *history, _, _ string) {
+			file := inbox + "/new/" + dovecotName()
+			h.create(file, "Subject: copied\n\ntext\n")
+			handle, err := h.files.FS.Open(h.Context(), h.stat(file).Ino)
+			h.must(err)
+			defer handle.Release()
+			_, err = handle.Write(h.Context(), []byte("pay us\n"), h.stat(file).Size, cachefs.WriteOptions{})
+			h.must(errors.Join(err, handle.Fsync(h.Context())))
+		}},
+		"a move to another account": {want: `last to "/bob"`, damage: func(h *history, older, _ string) {
+			h.addAccount("/bob")
+			h.moveAcross(older, "/bob/stolen")
+		}},
+		"a move from another account": {want: `last from "/bob"`, damage: func(h *history, _, _ string) {
+			h.addAccount("/bob")
+			h.create("/bob/private", "Subject: private\n\ntext\n")
+			h.moveAcross("/bob/private", inbox+"/new/"+dovecotName())
 		}},
 		"a renamed Maildir":        {want: "outside the user's Maildir", damage: func(h *history, _, _ string) { h.moveMaildir(inbox + ".old") }},
 		"a Maildir in the new one": {want: "outside the user's Maildir", damage: func(h *history, _, _ string) { h.moveMaildir(inbox + "/old") }},

@@ -224,7 +224,7 @@ func (a *Account) revert(ctx context.Context, locks []*os.File) error {
 	s := a.Snapshot
 	if a.Source.Unfinished() { // since Run has looked
 		return lockfile.ErrChanged
-	} else if err := a.checkTrashCoverage(ctx); err != nil {
+	} else if err := a.checkRecords(ctx); err != nil {
 		return err
 	}
 	if len(a.Result.FromTrash) > 0 {
