@@ -3,8 +3,11 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+
+	"pillarbox/test/harness"
 )
 
 // TestImportOfSiteFitsDovecot gives each user other settings, through the userdb alone.
@@ -62,4 +65,44 @@ func TestImportOfSiteFitsDovecot(t *testing.T) {
 	nested := layoutUser{d, "plain@example.org", s.mail + "/example.org/plain"}
 	src := putFiles(t, s.base+"/one", "cur/1700000002.c:2,", text+"c\n", "Old/cur/1700000003.d:2,", text+"d\n")
 	nested.importInto(t, true, "would not show the mail of 1 folder", src, nested.home+"/Maildir")
+}
+
+// TestImportOfEncryptedSite copies the old disk of a site with mail_crypt, first while Dovecot has another key.
+func TestImportOfEncryptedSite(t *testing.T) {
+	harness.Long(t)
+	version24 := storageSetup{name: "2.4", v24: true, encrypted: true, account: usualAccount, root: "Maildir", sieve: "TOP/example.org/NAME/sieve/main.sieve",
+		settings: personalFolders(".", "subscribe", usualFolders...) + `
+mail_driver = maildir
+mail_path = ~/Maildir
+mail_plugins {
+  mail_crypt = yes
+}
+crypt_global_public_key_file = LOCAL/public.pem
+crypt_global_private_key main {
+  crypt_private_key_file = LOCAL/private.pem
+}
+`}
+	for _, setup := range append(slices.Clone(storageSetups), version24) {
+		if !setup.encrypted {
+			continue
+		}
+		t.Run(setup.name, func(t *testing.T) {
+			u := &setupUser{setupSite: startSetupSite(t, setup), t: t, name: "import"}
+			u.fill()
+			before, key := u.view(), u.local+"/private.pem"
+			ok(t, "replacing the key", os.Rename(key, key+".right"))
+			must(t, 0, "openssl", "genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", key)
+			u.useStore(t)
+			args := []string{"import", "--dovecot-conf", u.dovecot.conf, u.old + "/example.org", u.store.mail + "/example.org"}
+			if out, err := u.try(args...); err == nil || !strings.Contains(out, "Dovecot cannot read it") || exists(u.accountDir()) {
+				t.Fatalf("%v, want a refusal that creates nothing:\n%s", err, out)
+			}
+			ok(t, "returning the key", os.Rename(key+".right", key))
+			must(t, 0, append(slices.Clone(u.enter), "/usr/bin/doveadm", "-c", u.dovecot.conf, "reload")...)
+			if out, err := u.try(args...); err != nil {
+				t.Fatalf("%v:\n%s", err, out)
+			}
+			u.wantMail("after the import", before)
+		})
+	}
 }

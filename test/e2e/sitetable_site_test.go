@@ -99,6 +99,8 @@ service stats {
 	d.master = start(t, s.store, "dovecot-server", nil, append(slices.Clone(s.enter), "/usr/sbin/dovecot", "-F", "-c", d.conf)...)
 	d.master.Await("Dovecot starts", func() bool { return exists(d.log) })
 	waitPort(t, d.imap)
+	// That connection starts the auth process, which logs an error if a reload removes the sockets meanwhile.
+	must(t, 0, append(slices.Clone(s.enter), "/usr/bin/doveadm", "-c", d.conf, "user", "-u", s.users[0]+"@example.org")...)
 	t.Cleanup(func() {
 		cleanLog(t, d.log, nil, "Error:", "Corrupted", "Panic:", "Fatal:")
 	})

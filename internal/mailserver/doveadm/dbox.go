@@ -57,13 +57,14 @@ func (n Namespace) Plain(name string) string {
 // AsImportSource reads a copy as 'doveadm import' would: with the user's plugins, keys and attachments.
 // The caller must only read, because a plugin would take a change for one of the live mail.
 func (u *User) AsImportSource(ctx context.Context, format, dir string) (Runner, error) {
-	d := u.Runner
-	source, err := firstServing(ctx, dir, []Runner{
-		d.with("mail_location=" + u.Location(format, dir)), // Dovecot 2.3
-		d.with("mail_driver="+format, "mail_path="+dir),    // 2.4
-		d.with("namespace/inbox/location=" + u.Location(format, dir)),
-		d.with("namespace/inbox/mail_driver="+format, "namespace/inbox/mail_path="+dir),
-	})
+	settings := []string{"mail_driver=" + format, "mail_path=" + dir}
+	ofInbox := []string{"namespace/inbox/mail_driver=" + format, "namespace/inbox/mail_path=" + dir}
+	if u.Version == "2.3" {
+		settings, ofInbox = []string{"mail_location=" + u.Location(format, dir)}, []string{"namespace/inbox/location=" + u.Location(format, dir)}
+	}
+	// An attempt that reaches the user's own location would create it, so the one with all settings comes first.
+	d := u.with(settings...)
+	source, err := firstServing(ctx, dir, []Runner{d.with(ofInbox...), d})
 	if err != nil {
 		return source, err
 	}
