@@ -68,6 +68,7 @@ func (m *Monitor) Status(ctx context.Context) (*monapi.Status, error) {
 	st.Pending = cm.Shortenings
 	m.Offsite.NoteBackups(ctx, st)
 	m.NoteQuotas(ctx, st)
+	status.CheckLargeVolumes(st)
 	m.NoteAlerts(ctx, st)
 	noteMailServers(ctx, m, st)
 	if err := errors.Join(noteOldReports(ctx, m, st), m.Offsite.NoteCluster(ctx, st, cm)); err != nil {

@@ -20,10 +20,7 @@ func setTierRule(cm *objstore.Map, req monapi.TierRule) error {
 		}
 		rule.Pool = p.ID
 	}
-	// Turning off tiering that was never on must not raise the format.
-	if !rule.Off() || len(cm.Tier) > 0 || rule.Path != "/" {
-		cm.Tier.Set(rule)
-	}
+	cm.Tier.Set(rule) // one that is off also turns spreading off
 	return nil
 }
 

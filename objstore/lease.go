@@ -118,6 +118,8 @@ func DirsOf(c Change) (dirs [2]Ino) {
 	case SetAttr, Write, Share, MoveChunk, Pack, SetXattr, RemoveXattr, Purge, ReserveVolume, InitVolume,
 		SealVolume, DropVolume, PendVolume, Reparent, FreeChunks, EmptyTrash, Preserve, EncryptBodies:
 		// These change no name.
+	case PutFile, RemoveFile:
+		// Only the result tells.
 	}
 	return dirs
 }
@@ -148,6 +150,14 @@ func EventsOf(c Change, r Result) []Event {
 			list = append(list, Event{Kind: Touched, Ino: c.Over})
 		}
 		return list
+	case PutFile:
+		list := EventsOf(c.Effect(r), r)
+		if c.Ino != 0 {
+			list = append(list, Event{Kind: Modified, Ino: c.Ino, Type: kind})
+		}
+		return list
+	case RemoveFile:
+		return EventsOf(c.Effect(r), r)
 	case AttachVolume:
 		return []Event{{Kind: Created, Ino: VolumeRoot(c.Vol), Type: ModeDir, Dir: c.Parent, Name: c.Name}}
 	case Remove:

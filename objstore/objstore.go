@@ -243,6 +243,11 @@ type Result struct {
 	// Next: not 0, the volume is lent to the session that asked. Nobody else changes it until the
 	// loan is recalled; this is its next number.
 	Next uint64
+
+	// Dir is the directory in which a FileChange has changed a name. A result that a leader of 0.7 has passed on lacks it.
+	Dir Ino
+	// Occupied is set if Dir is known to have other names after a RemoveFile.
+	Occupied bool
 }
 
 // StatFS is the store's size and use, in bytes and inodes.

@@ -1,6 +1,8 @@
 package osd
 
 import (
+	"errors"
+
 	"pillarbox/objstore"
 	"pillarbox/objstore/quota"
 	"pillarbox/objstore/volume"
@@ -13,6 +15,9 @@ type NearQuota = accountwatch.NearQuota
 
 // NearQuotas returns the fullest accounts and domains that the last background check has found.
 func (o *OSD) NearQuotas() []NearQuota { return o.watched.Near() }
+
+// LargeVolumes returns the accounts and buckets that take much of one of this OSD's disks.
+func (o *OSD) LargeVolumes() []accountwatch.LargeVolume { return o.watched.Large() }
 
 // Restoring returns the top directories of some accounts that a restore has closed.
 func (o *OSD) Restoring() []objstore.Ino { return o.watched.Restoring() }
@@ -28,5 +33,10 @@ func newAccountWatcher(o *OSD) *accountwatch.Watcher {
 		}
 		return limit, below, err
 	}
-	return &accountwatch.Watcher{Replicas: o.replicas, Map: o.Map, Pace: o.inBackground, ReadDir: readDir, Sum: o.loadDomain, Log: o.log}
+	disks := func() (accountwatch.Disks, error) {
+		data, dataErr := o.eng.Disk()
+		db, dbErr := o.eng.DatabaseDisk()
+		return accountwatch.Disks{Data: data.Total, Database: db.Total}, errors.Join(dataErr, dbErr)
+	}
+	return &accountwatch.Watcher{Replicas: o.replicas, Map: o.Map, Pace: o.inBackground, ReadDir: readDir, Sum: o.loadDomain, Disks: disks, Log: o.log}
 }

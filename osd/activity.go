@@ -21,6 +21,9 @@ func newMeter(t topology) *activity.Meter {
 // changeOp includes the file data that travels in a change. PutChunk counts the rest.
 func changeOp(c objstore.Change) activity.Op {
 	op := activity.Op{Volume: c.Volume()}
+	if put, ok := c.(objstore.PutFile); ok {
+		c = put.Write()
+	}
 	if w, ok := c.(objstore.Write); ok {
 		for _, e := range w.Extents {
 			op.Written += len(e.Data)

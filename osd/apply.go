@@ -136,7 +136,7 @@ func (o *OSD) Sync(ctx context.Context, pg uint32) (err error) {
 // grows says whether a change needs room on the disk that is not given back. What is in the data pool has its room.
 func grows(c objstore.Change) bool {
 	switch c := c.(type) {
-	case objstore.Create, objstore.Link, objstore.Share, objstore.ReserveVolume, objstore.AttachVolume, objstore.EncryptBodies:
+	case objstore.Create, objstore.Link, objstore.Share, objstore.ReserveVolume, objstore.AttachVolume, objstore.EncryptBodies, objstore.PutFile:
 		return true // not InitVolume: every start does that to the root, a full store's, too
 	case objstore.SetXattr:
 		// The admin of a full store must be able to limit or hold an account, and to purge its trash. Renames work too.
@@ -149,7 +149,7 @@ func grows(c objstore.Change) bool {
 		}
 	case objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.MoveChunk, objstore.Pack, objstore.RemoveXattr,
 		objstore.Purge, objstore.InitVolume, objstore.SealVolume, objstore.DropVolume, objstore.PendVolume,
-		objstore.Reparent, objstore.FreeChunks, objstore.EmptyTrash, objstore.Preserve:
+		objstore.Reparent, objstore.FreeChunks, objstore.EmptyTrash, objstore.Preserve, objstore.RemoveFile:
 		// A full store accepts these.
 	}
 	return false

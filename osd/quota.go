@@ -73,6 +73,9 @@ func (o *OSD) quotasApply(vol objstore.VolumeID) bool {
 // quotaRefusal returns an error if c creates a file in an account that has used up a
 // quota. It returns nil if the usage is unknown, and for a replay, which was acknowledged.
 func (o *OSD) quotaRefusal(ctx context.Context, pg uint32, r objstore.Request, c objstore.Change) error {
+	if put, ok := c.(objstore.PutFile); ok && put.Ino == 0 {
+		c = objstore.Create{Parent: put.Path.Top, Mode: objstore.ModeRegular} // like a link, it is exempt under no name
+	}
 	create, ok := c.(objstore.Create)
 	if !ok || r.Made != 0 || !o.quotasApply(c.Volume()) || quota.Exempt(create) {
 		return nil

@@ -9,6 +9,7 @@ import (
 	"pillarbox/objstore"
 	"pillarbox/objstore/volume"
 	"pillarbox/osd/replica"
+	"pillarbox/osd/tier"
 )
 
 // The requests of tiering workers. Neither recalls a delegation, changes a volume's
@@ -110,6 +111,11 @@ func (s tierStore) Domain(pg uint32, vol objstore.VolumeID) (objstore.Ino, error
 func (s tierStore) Ancestors(pg uint32, vol objstore.VolumeID) (objstore.Ancestors, error) {
 	a, err := s.replicas.Account(pg, vol)
 	return a.Above, err
+}
+
+func (s tierStore) Summary(pg uint32, vol objstore.VolumeID) (tier.Summary, error) {
+	a, err := s.replicas.Account(pg, vol)
+	return tier.Summary{Domain: a.Domain, Above: a.Above, Bytes: a.Usage.Used.Bytes, Bucket: a.Bucket}, err
 }
 
 func (s tierStore) Predecessor(pg uint32) (time.Time, objstore.TierRules) {

@@ -1,6 +1,7 @@
 package mailstore
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"time"
 
 	"pillarbox/cachefs"
 	"pillarbox/objstore"
@@ -43,10 +45,9 @@ func (s *Store) put(ctx context.Context, name string, r io.Reader, opt *PutOptio
 	if err := cmp.Or(opt.Owner.validate(), validateInput(r)); err != nil {
 		return err
 	}
-	var u *upload
+	var dir location
 	var base string
 	err := s.use(ctx, func() (err error) {
-		var dir location
 		if dir, base, err = s.resolveParent(ctx, name); err != nil {
 			return err
 		}
@@ -54,6 +55,50 @@ func (s *Store) put(ctx context.Context, name string, r io.Reader, opt *PutOptio
 		if _, err := s.replaced(ctx, dir.ino(), base, opt.NoReplace); err != nil {
 			return err
 		}
+		return s.requireKey(ctx, dir.ino())
+	})
+	if err != nil {
+		return err
+	}
+	head, err := io.ReadAll(io.LimitReader(r, objstore.ResidentMax+1))
+	if err != nil {
+		return inputError{err}
+	}
+	if len(head) > objstore.ResidentMax {
+		return s.putInSteps(ctx, dir, base, io.MultiReader(bytes.NewReader(head), r), opt)
+	}
+	if stored, err := s.putSmall(ctx, dir, base, head, opt); stored || err != nil {
+		return err
+	}
+	return s.putInSteps(ctx, dir, base, bytes.NewReader(head), opt)
+}
+
+// putSmall stores a file with one change. If it returns false and no error, putInSteps must decide.
+func (s *Store) putSmall(ctx context.Context, dir location, base string, data []byte, opt *PutOptions) (stored bool, err error) {
+	if dir.ino().Volume() == objstore.RootVolume {
+		return false, nil
+	}
+	c := objstore.PutFile{Path: objstore.FilePath{Top: dir.ino(), Names: []string{base}}, Mode: uint32(cmp.Or(opt.Mode, 0o600)), Mtime: time.Now().UnixNano()}
+	if !opt.NoReplace {
+		c.Path.Existing = objstore.AnyFile
+	}
+	owner := newInode(dir.attr(), "", 0, opt.Owner)
+	c.SetOwner, c.Uid, c.Gid = true, owner.Uid, owner.Gid
+	err = s.use(ctx, func() error {
+		_, err := cachefs.PutFile(context.WithoutCancel(ctx), s.files, c, data)
+		stored = err == nil
+		if objstore.NeedsSteps(err) {
+			return nil
+		}
+		return err
+	})
+	return stored, err
+}
+
+// putInSteps fills a file without a name, and then links it.
+func (s *Store) putInSteps(ctx context.Context, dir location, base string, r io.Reader, opt *PutOptions) error {
+	var u *upload
+	err := s.use(ctx, func() (err error) {
 		u, err = s.beginUpload(ctx, dir.attr(), uint32(cmp.Or(opt.Mode, 0o600)), opt.Owner)
 		return err
 	})
@@ -114,9 +159,16 @@ type upload struct {
 	failed error // of a Write
 }
 
+// requireKey lets an upload without the key fail before its input is consumed.
+func (s *Store) requireKey(ctx context.Context, dir objstore.Ino) error {
+	if _, err := s.stack.Store.Sealed(ctx, dir.Volume()); errors.Is(err, objstore.NoKey) {
+		return err
+	}
+	return nil
+}
+
 func (s *Store) beginUpload(ctx context.Context, dir *objstore.Attr, mode uint32, owner *Owner) (*upload, error) {
-	// Without the key, fail before the input is consumed.
-	if _, err := s.stack.Store.Sealed(ctx, dir.Ino.Volume()); errors.Is(err, objstore.NoKey) {
+	if err := s.requireKey(ctx, dir.Ino); err != nil {
 		return nil, err
 	}
 	u := &upload{store: s, ctx: ctx, dir: dir.Ino, losses: s.losses(dir.Ino.Volume())}

@@ -34,6 +34,9 @@ func (s *Stack) StartTiering(ctx context.Context) (stop func()) {
 	}
 }
 
+// NoteUpload makes tiering look after a bucket promptly.
+func (s *Stack) NoteUpload(vol objstore.VolumeID) { s.tier.Uploads.Note(vol) }
+
 // Tiered returns what this Stack has moved.
 func (s *Stack) Tiered() tier.Stats { return s.tier.Stats() }
 

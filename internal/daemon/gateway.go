@@ -54,7 +54,7 @@ func RunGateway(ctx context.Context, opt GatewayOptions) (err error) {
 	if s.Cluster().Member.Restricted() {
 		return fmt.Errorf("the credentials in %s are restricted to a directory; a gateway needs a token created without --dir: %w", opt.Conf, objstore.NotPermitted)
 	}
-	g, err := gateway.Serve(ctx, opt.S3, gateway.Backend{FS: s.FS, Client: s.Client, Monitors: s.Cluster().Member.Mons.Command, Log: opt.Log})
+	g, err := gateway.Serve(ctx, opt.S3, gateway.Backend{FS: s.FS, Client: s.Client, NoteUpload: s.NoteUpload, Monitors: s.Cluster().Member.Mons.Command, Log: opt.Log})
 	if err != nil {
 		return err
 	}

@@ -43,6 +43,14 @@ func (m *message) entry(s stage) entry {
 	return entry{m.account.cur, m.id + ":2," + "DFPRST"[:s-delivered]}
 }
 
+func (m *message) path(s stage) objstore.FilePath {
+	dir := "cur"
+	if s == delivered {
+		dir = "new"
+	}
+	return objstore.FilePath{Top: m.account.root, Names: []string{dir, m.entry(s).name}}
+}
+
 // addMessage returns a new message, which the caller must release.
 func (m *model) addMessage(a *account, id string, body []byte, deleted stage) *message {
 	m.mu.Lock()

@@ -101,6 +101,7 @@ type operation struct {
 var (
 	deliverOp = operation{"deliver", (*worker).deliver}
 	copyOp    = operation{"copy", (*worker).copyMessage}
+	putOp     = operation{"put", (*worker).put}
 	appendOp  = operation{"append", (*worker).appendRecord}
 	changeOp  = operation{"change", (*worker).change}
 	readOp    = operation{"read", (*worker).read}
@@ -108,7 +109,7 @@ var (
 	accountOp = operation{"create and remove an account", (*worker).churnAccount}
 
 	operationMix = []operation{
-		deliverOp, deliverOp, deliverOp, deliverOp, copyOp, appendOp, appendOp, appendOp, appendOp,
+		deliverOp, deliverOp, deliverOp, deliverOp, copyOp, putOp, appendOp, appendOp, appendOp, appendOp,
 		changeOp, changeOp, changeOp, changeOp, changeOp, changeOp, readOp, readOp, readOp, listOp, accountOp,
 	}
 )
@@ -222,6 +223,44 @@ func (w *worker) copyMessage(a *account, r *rand.Rand) (string, error) {
 		w.model.synced(msg)
 	}
 	return fmt.Sprintf("%s to %s (inode %v, %d bytes)", msg.id, a.name, msg.ino, len(msg.body)), err
+}
+
+// put stores a message in one change, as a gateway stores a small object.
+func (w *worker) put(a *account, r *rand.Rand) (string, error) {
+	by, newest := originOf(w.proc, a), w.model.newest(a)
+	msg := w.model.addMessage(a, w.nextID(), content(r, min(messageSize(r), objstore.ResidentMax)), delivered+1+stage(r.IntN(5)))
+	defer w.model.release(msg)
+	w.model.update(func() { msg.complete = true }) // it never has a name without its body
+	var res objstore.Result
+	err := w.advance(msg, delivered, func() error {
+		return w.proc.call(func(ctx context.Context, fs *cachefs.FS) (err error) {
+			c := objstore.PutFile{Path: msg.path(delivered), Mode: 0o600, Mtime: time.Now().UnixNano()}
+			res, err = cachefs.PutFile(ctx, fs, c, msg.body)
+			return err
+		})
+	})
+	if err == nil {
+		w.model.created(msg, w.proc, res.Attr.Ino, newest)
+		w.model.acknowledge(msg, delivered, by)
+		w.model.synced(msg)
+	}
+	return fmt.Sprintf("%s to %s (inode %v, %d bytes)", msg.id, a.name, res.Attr.Ino, len(msg.body)), err
+}
+
+// expunge sometimes tries one change first, as a gateway does. That refuses a message whose temporary name is left.
+func (w *worker) expunge(msg *message, at stage, r *rand.Rand) (committed bool, _ error) {
+	if chance(r, 0.3) {
+		path := msg.path(at)
+		path.Existing = objstore.AnyFile
+		err := w.proc.call(func(ctx context.Context, fs *cachefs.FS) error {
+			_, err := cachefs.RemoveFile(ctx, fs, objstore.RemoveFile{Path: path})
+			return err
+		})
+		if !errors.Is(err, objstore.Exist) {
+			return true, err
+		}
+	}
+	return false, w.proc.remove(msg.entry(at), false)
 }
 
 // advance makes the change of names that takes a message to a stage.
@@ -358,9 +397,11 @@ func (w *worker) overwrite(msg *message, r *rand.Rand) error {
 func (w *worker) change(a *account, r *rand.Rand) (string, error) {
 	p, by, syncDir := w.proc, originOf(w.proc, a), w.proc.openDir(a.cur)
 	return w.withMessage(a, r, func(msg *message, at stage) (err error) {
-		err = w.advance(msg, at+1, func() error {
+		committed := false
+		err = w.advance(msg, at+1, func() (err error) {
 			if at+1 == msg.deleted {
-				return p.remove(msg.entry(at), false)
+				committed, err = w.expunge(msg, at, r)
+				return err
 			}
 			return p.rename(msg.entry(at), msg.entry(at+1))
 		})
@@ -368,7 +409,7 @@ func (w *worker) change(a *account, r *rand.Rand) (string, error) {
 			return err
 		}
 		w.model.acknowledge(msg, at+1, by)
-		if !w.sim.cfg.DirSync {
+		if !w.sim.cfg.DirSync && !committed {
 			if chance(r, 0.7) {
 				return nil
 			}

@@ -73,6 +73,11 @@ var codes = []section{
 			advice:     "I/O is unaffected. [Add capacity or rebalance](../guides/troubleshooting.md#the-disk-is-full).",
 			singleNode: "Enlarge the file system, purge the trash or delete mail.",
 		}, {
+			code: VolumeLarge, severity: Warn,
+			advice: "One account or bucket takes a quarter of a disk, and more OSDs do not divide its metadata. If small bodies dominate, " +
+				"find out why they are not [spread](../guides/pools.md#buckets-and-very-large-accounts). Otherwise, store new objects " +
+				"in a second bucket, or use larger disks for the metadata pool.",
+		}, {
 			code: OSDBackfillFull, severity: Warn,
 			advice: "Recovery skips the OSD. " +
 				"[Add OSDs, purge the trash or delete mail](../guides/troubleshooting.md#the-disk-is-full).",

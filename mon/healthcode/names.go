@@ -68,4 +68,5 @@ const (
 	TrashExpiryDelayed  objstore.HealthCode = "TRASH_EXPIRY_DELAYED"
 	TrashNotErased      objstore.HealthCode = "TRASH_NOT_ERASED"
 	VolumeInconsistent  objstore.HealthCode = "VOLUME_INCONSISTENT"
+	VolumeLarge         objstore.HealthCode = "VOLUME_LARGE"
 )

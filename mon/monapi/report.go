@@ -95,6 +95,16 @@ type Report struct {
 
 	NearQuotas []NearQuota    `json:"near_quotas,omitempty"` // the fullest
 	Restoring  []objstore.Ino `json:"restoring,omitempty"`   // some of the accounts that a restore has closed
+
+	LargeVolumes []LargeVolume `json:"large_volumes,omitempty"`
+}
+
+// LargeVolume is an account or a bucket whose metadata replica takes much of an OSD's disk. The sizes are estimates.
+type LargeVolume struct {
+	Dir       objstore.Ino `json:"inode"`
+	Percent   int          `json:"percent"`
+	KeyBytes  uint64       `json:"key_bytes"`
+	BodyBytes uint64       `json:"body_bytes"`
 }
 
 // MaxDamaged is the most files that a Report lists.

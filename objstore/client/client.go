@@ -351,11 +351,18 @@ func (c *Client) GetXattr(ctx context.Context, ino objstore.Ino, name string) ([
 	if key := c.cache.WrappedKey(ino, name); key != nil {
 		return key, nil
 	}
-	_, err := c.question(ctx, ino)
+	if record := c.cache.BucketRecord(ino, name); record != nil {
+		return record, nil
+	}
+	q, err := c.question(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
-	return askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]byte, error) { return osd.GetXattr(ctx, pg, ino, name) })
+	value, err := askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) ([]byte, error) { return osd.GetXattr(ctx, pg, ino, name) })
+	if err == nil {
+		c.cache.StoreXattr(q, c.leases.Stream(c.pg(ino)), ino, name, value)
+	}
+	return value, err
 }
 
 // ListXattr implements objstore.Store.
@@ -393,12 +400,16 @@ func (c *Client) Apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 		case objstore.Link, objstore.SetAttr, objstore.Write, objstore.Share, objstore.MoveChunk, objstore.Pack,
 			objstore.SetXattr, objstore.RemoveXattr, objstore.Purge, objstore.ReserveVolume, objstore.InitVolume,
 			objstore.AttachVolume, objstore.SealVolume, objstore.DropVolume, objstore.PendVolume, objstore.Reparent,
-			objstore.FreeChunks, objstore.EmptyTrash, objstore.Preserve, objstore.EncryptBodies:
+			objstore.FreeChunks, objstore.EmptyTrash, objstore.Preserve, objstore.EncryptBodies, objstore.PutFile, objstore.RemoveFile:
 			// These take one step, as in any other volume.
 		}
 	}
 	if w, ok := ch.(objstore.Write); ok {
 		ch = chunkio.SaltBodies(w)
+	}
+	if put, ok := ch.(objstore.PutFile); ok {
+		put.Body = chunkio.SaltBodies(put.Write()).Extents
+		ch = put
 	}
 	res, err := c.apply(ctx, ch, p)
 	if create, ok := ch.(objstore.Create); ok && create.Parent.IsVolumeRoot() && errors.Is(err, objstore.NotFound) {

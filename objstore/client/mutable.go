@@ -36,16 +36,6 @@ func (c *Client) shippingOmitsBodies(ctx context.Context) bool {
 	return omits
 }
 
-// firstOSDPool returns the first data pool that is not external, or nil.
-func firstOSDPool(cm *objstore.Map) *objstore.Pool {
-	for i := range cm.Pools {
-		if p := &cm.Pools[i]; p.Kind == objstore.DataPool && p.Outside == nil {
-			return p
-		}
-	}
-	return nil
-}
-
 // retainedFor returns the cache for the data of a read, or nil. Only mutable files are worth
 // retaining: a mail server reads them again after each change by another host.
 func (c *Client) retainedFor(ctx context.Context) *retained.Cache {

@@ -65,7 +65,7 @@ func (c *Client) inside(ctx context.Context, chosen int, vol objstore.VolumeID) 
 	if p := e.Pool(chosen); p == nil || p.Outside == nil {
 		return chosen, nil
 	}
-	local := firstOSDPool(e.Map)
+	local := e.FirstOSDPool()
 	if local != nil && mutable.IsMarked(ctx) && !c.shippingOmitsBodies(ctx) {
 		return local.ID, nil
 	}

@@ -16,11 +16,8 @@ func (q *request) deleteObject() error {
 	if err != nil {
 		return err
 	}
-	d, err := q.b.Remove(q.key, q.query.Get("versionId"), cond)
+	d, err := q.b.RemoveDurably(q.key, q.query.Get("versionId"), cond)
 	if err != nil {
-		return err
-	}
-	if err := q.b.NS.Sync(q.ctx, objstore.VolumeRoot(d.Volume)); err != nil {
 		return err
 	}
 	h := q.w.Header()

@@ -61,6 +61,12 @@ func (bare) Share(context.Context, objstore.Share) error              { return o
 func (bare) Link(context.Context, objstore.Link) (objstore.Attr, error) {
 	return objstore.Attr{}, objstore.NoSpace
 }
+func (bare) PutFile(context.Context, objstore.PutFile, []byte) (objstore.Result, error) {
+	return objstore.Result{}, objstore.NoSpace
+}
+func (bare) RemoveFile(context.Context, objstore.RemoveFile) (objstore.Result, error) {
+	return objstore.Result{}, objstore.NotFound
+}
 func (bare) Remove(context.Context, objstore.Remove) error { return objstore.NotFound }
 func (bare) Sync(context.Context, objstore.Ino) error      { return nil }
 

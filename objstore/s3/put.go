@@ -6,8 +6,8 @@ import (
 	"pillarbox/objstore/s3/objects"
 )
 
-func (q *request) putObject() error {
-	if err := q.startWrite(q.tagExtras()); err != nil {
+func (q *request) putObject() (err error) {
+	if q.to, err = q.b.StartPut(q.key, q.tagExtras()); err != nil {
 		return err
 	}
 	o, err := q.newObject()

@@ -42,6 +42,14 @@ func (n memoryNamespace) SetMtime(ctx context.Context, ino objstore.Ino, mtime i
 	return err
 }
 
+func (n memoryNamespace) PutFile(ctx context.Context, c objstore.PutFile, data []byte) (objstore.Result, error) {
+	return cachefs.PutFile(ctx, n.FS, c, data)
+}
+
+func (n memoryNamespace) RemoveFile(ctx context.Context, c objstore.RemoveFile) (objstore.Result, error) {
+	return cachefs.RemoveFile(ctx, n.FS, c)
+}
+
 // openBucket is a versioned bucket that anonymous requests may use.
 type openBucket struct {
 	*objects.Bucket

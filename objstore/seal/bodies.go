@@ -86,6 +86,9 @@ func (s *Store) keep(id objstore.ChunkID, stored []byte) {
 
 // keepWritten keeps the sealed bodies that a change brought along.
 func (s *Store) keepWritten(c objstore.Change) {
+	if put, ok := c.(objstore.PutFile); ok {
+		c = put.Write()
+	}
 	w, ok := c.(objstore.Write)
 	if !ok {
 		return

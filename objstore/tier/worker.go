@@ -1,4 +1,5 @@
-// Package tier moves cold files to the pools that the cluster map's tier rules name.
+// Package tier moves cold files to the pools that the cluster map's tier rules name, and spreads
+// the small bodies of buckets and very large accounts (objstore/spread.go).
 // Every mount and gateway runs one Worker. The metadata leaders select the files
 // (osd/tier) and divide the volumes among the workers.
 //
@@ -23,7 +24,7 @@ import (
 	"pillarbox/objstore/seal"
 )
 
-// Worker moves cold files. The exported fields must be set, except for Changed.
+// Worker moves cold files. The exported fields must be set, except for Changed and Uploads.
 type Worker struct {
 	Client  *client.Client
 	Store   *seal.Store
@@ -31,6 +32,7 @@ type Worker struct {
 	// Changed invalidates the caches of a single-node store. In a cluster, the leaders do that.
 	Changed func(objstore.Push)
 	Log     *slog.Logger
+	Uploads Uploads
 
 	packs, chunks, bytes, failures atomic.Uint64
 
@@ -52,22 +54,53 @@ func (w *Worker) Stats() Stats {
 	return Stats{Packs: w.packs.Load(), Chunks: w.chunks.Load(), Bytes: w.bytes.Load(), Failures: w.failures.Load()}
 }
 
-// Run works until ctx ends. It sends no request while all rules are off.
+// firstSpreadSweep spares a mount's start the requests to all groups.
+const firstSpreadSweep = time.Minute
+
+// poll returns the time between two sweeps, or 0 if nothing can be due.
+func poll(m *objstore.Map) time.Duration {
+	if every := m.Tier.Poll(); every != 0 || !m.Spreads() {
+		return every
+	}
+	return objstore.MaxTierPoll
+}
+
+// Run works until ctx ends. It sends no request while all rules are off and the cluster does not spread.
 func (w *Worker) Run(ctx context.Context) {
 	var rules objstore.TierRules
 	var delay time.Duration
-	var next time.Time
+	next, nextUploads := time.Now().Add(firstSpreadSweep), time.Now()
 	for wait.Sleep(ctx, time.Second) == nil {
-		if now := w.Client.Map().Tier; !slices.Equal(now, rules) {
-			rules, delay, next = now, 0, time.Time{}
+		cm := w.Client.Map()
+		if !slices.Equal(cm.Tier, rules) {
+			rules, delay, next = cm.Tier, 0, time.Time{}
 		}
-		if rules.Poll() == 0 || time.Now().Before(next) {
+		if !time.Now().Before(nextUploads) {
+			w.spreadUploads(ctx)
+			nextUploads = time.Now().Add(uploadPoll)
+		}
+		if poll(cm) == 0 || time.Now().Before(next) {
 			continue
 		}
 		w.sweep(ctx)
 		// The first polls come quickly, because a leader may receive a new rule later than this host.
-		delay = min(max(2*delay, time.Second), rules.Poll())
+		delay = min(max(2*delay, time.Second), poll(cm))
+		if rules.Poll() == 0 {
+			delay = poll(cm)
+		}
 		next = time.Now().Add(delay - time.Second)
+	}
+}
+
+// spreadUploads asks about the volumes with recent uploads.
+func (w *Worker) spreadUploads(ctx context.Context) {
+	volumes, cm := w.Uploads.recent(), w.Client.Map()
+	if !cm.Spreads() {
+		return
+	}
+	w.busySince = time.Now()
+	for _, vol := range volumes {
+		w.work(ctx, cm.Group(vol), objstore.ColdQuery{From: vol, Only: true, HasKeys: w.Store.HasKeys()})
 	}
 }
 
@@ -84,17 +117,22 @@ func (w *Worker) sweep(ctx context.Context) {
 	rand.Shuffle(len(groups), func(i, j int) { groups[i], groups[j] = groups[j], groups[i] })
 	w.busySince = time.Now()
 	for _, pg := range groups {
-		if err := w.group(ctx, pg, q); err != nil && ctx.Err() == nil {
-			w.failures.Add(1)
-			w.Log.Warn("cannot list the files that are due for tiering; retrying later", "pg", pg, "err", err)
-		}
+		w.work(ctx, pg, q)
+	}
+}
+
+func (w *Worker) work(ctx context.Context, pg uint32, q objstore.ColdQuery) {
+	if err := w.group(ctx, pg, q); err != nil && ctx.Err() == nil {
+		w.failures.Add(1)
+		w.Log.Warn("cannot list the files that are due for tiering; retrying later", "pg", pg, "err", err)
 	}
 }
 
 // group moves the cold files of one group. The failure of one volume does not stop it.
 func (w *Worker) group(ctx context.Context, pg uint32, q objstore.ColdQuery) error {
 	var current *job
-	for w.Client.Map().Tier.Poll() != 0 {
+	first := q.From
+	for poll(w.Client.Map()) != 0 {
 		if err := w.rest(ctx); err != nil {
 			return err
 		}
@@ -119,7 +157,7 @@ func (w *Worker) group(ctx context.Context, pg uint32, q objstore.ColdQuery) err
 			w.finish(ctx, current, err)
 			current = nil
 		}
-		if q.From == 0 {
+		if q.From == 0 || q.Only && q.From != first {
 			break
 		}
 	}
@@ -143,7 +181,7 @@ func (w *Worker) finish(ctx context.Context, j *job, failure error) {
 		w.backoff = 0
 		return
 	}
-	w.backoff = min(max(2*w.backoff, time.Second), w.Client.Map().Tier.Poll())
+	w.backoff = min(max(2*w.backoff, time.Second), poll(w.Client.Map()))
 	_ = wait.Sleep(ctx, w.backoff) // the caller checks ctx
 	w.busySince = time.Now()
 }

@@ -62,6 +62,10 @@ func apply(v View, c objstore.Change, now int64, policy TrashPolicy) (*tx, objst
 		res, err = t.link(c)
 	case objstore.Remove:
 		res, err = t.remove(c)
+	case objstore.PutFile:
+		res, err = putFile(t, c)
+	case objstore.RemoveFile:
+		res, err = removeFile(t, c)
 	case objstore.Rename:
 		res, err = t.rename(c)
 	case objstore.SetAttr:

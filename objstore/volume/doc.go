@@ -10,6 +10,7 @@
 //	extent.go, share.go   extents, how new ones displace old ones, and chunks that files share
 //	tx.go, apply.go       one change under way
 //	names.go, rename.go, attr.go, write.go, purge.go, lifecycle.go, movechunk.go, pack.go   the changes
+//	filechange.go         the changes that store or remove a small file by its path
 //	foresee.go            the result of a change that a client executes
 //	trash*.go, moves.go, preserve.go   what the trash keeps, its records and its emptying
 //	ancestors.go, hold.go, quota.go, searchindex.go   the rules above an account, holds, and what quotas count

@@ -84,7 +84,8 @@ func (t *tx) enforceHolds(c objstore.Change) (err error) {
 		}
 	case objstore.Reparent:
 		return t.holdReparent(c)
-	case objstore.Link, objstore.Remove, objstore.Rename, objstore.EmptyTrash, objstore.SetXattr, objstore.RemoveXattr, objstore.Preserve:
+	case objstore.Link, objstore.Remove, objstore.Rename, objstore.EmptyTrash, objstore.SetXattr, objstore.RemoveXattr, objstore.Preserve,
+		objstore.PutFile, objstore.RemoveFile:
 		// These consult the holds once they have found their inodes.
 	case objstore.MoveChunk, objstore.Pack, objstore.Purge, objstore.FreeChunks, objstore.InitVolume,
 		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.DropVolume, objstore.EncryptBodies:

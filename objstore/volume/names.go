@@ -108,6 +108,11 @@ func (t *tx) link(c objstore.Link) (res objstore.Result, err error) {
 	case in.Nlink == 0:
 		t.del(t.inoKey(kOrphan, in.Ino))
 	}
+	return giveName(t, c, parent, in, old)
+}
+
+// giveName carries out a link that has been checked. Old is the entry that it replaces.
+func giveName(t *tx, c objstore.Link, parent, in *inode, old dirent) (res objstore.Result, err error) {
 	if _, err = t.holdName(parent, c.Name, in.Ino); err != nil {
 		return res, err
 	}

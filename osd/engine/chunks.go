@@ -169,7 +169,7 @@ func (t *chunkTable) named(c objstore.Change) {
 	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.Share,
 		objstore.SetXattr, objstore.RemoveXattr, objstore.Purge, objstore.ReserveVolume, objstore.InitVolume,
 		objstore.AttachVolume, objstore.SealVolume, objstore.DropVolume, objstore.PendVolume, objstore.Reparent,
-		objstore.FreeChunks, objstore.EmptyTrash, objstore.Preserve, objstore.EncryptBodies:
+		objstore.FreeChunks, objstore.EmptyTrash, objstore.Preserve, objstore.EncryptBodies, objstore.PutFile, objstore.RemoveFile:
 		// These reference no new chunk.
 	}
 }

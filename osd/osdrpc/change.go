@@ -30,6 +30,10 @@ func changeToWire(c objstore.Change) (*osdv1.Change, error) {
 		m.Change = &osdv1.Change_Remove{Remove: &osdv1.Remove{
 			Parent: uint64(c.Parent), Name: []byte(c.Name), Dir: c.Dir, Sealed: uint64(c.Sealed), Only: uint64(c.Only),
 		}}
+	case objstore.PutFile:
+		m.Change = &osdv1.Change_PutFile{PutFile: putFileToWire(c)}
+	case objstore.RemoveFile:
+		m.Change = &osdv1.Change_RemoveFile{RemoveFile: filePathToWire(c.Path)}
 	case objstore.Rename:
 		m.Change = &osdv1.Change_Rename{Rename: &osdv1.Rename{
 			OldParent: uint64(c.OldParent), OldName: []byte(c.OldName), NewParent: uint64(c.NewParent), NewName: []byte(c.NewName),
@@ -125,6 +129,10 @@ func (d *decoder) change(m *osdv1.Change) objstore.Change {
 			Parent: objstore.Ino(c.GetParent()), Name: d.name(c.GetName()), Dir: c.GetDir(),
 			Sealed: objstore.Ino(c.GetSealed()), Only: objstore.Ino(c.GetOnly()),
 		}
+	case *osdv1.Change_PutFile:
+		return d.putFile(m.PutFile)
+	case *osdv1.Change_RemoveFile:
+		return objstore.RemoveFile{Path: d.filePath(m.RemoveFile)}
 	case *osdv1.Change_Rename:
 		c := m.Rename
 		return objstore.Rename{

@@ -300,7 +300,8 @@ func (t *subtree) mayChange(ctx context.Context, c objstore.Change) error {
 	}
 	switch c.(type) {
 	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.Write, objstore.Share,
-		objstore.MoveChunk, objstore.Pack, objstore.SetXattr, objstore.RemoveXattr, objstore.Purge, objstore.Preserve:
+		objstore.MoveChunk, objstore.Pack, objstore.SetXattr, objstore.RemoveXattr, objstore.Purge, objstore.Preserve,
+		objstore.PutFile, objstore.RemoveFile:
 		return t.account(ctx, "change", c.Volume())
 	}
 	return t.refused("change", "accounts themselves")

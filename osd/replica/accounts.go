@@ -20,6 +20,7 @@ type Account struct {
 
 	Encryption objstore.Encryption
 	Restoring  bool // a restore has closed the account, or a directory in it
+	Bucket     bool // it has the record of an S3 bucket
 }
 
 // accountTable caches the summaries of a group's volumes. Followers have one too, so that a new
@@ -87,7 +88,7 @@ func (g *Group) account(vol objstore.VolumeID) (a Account, err error) {
 }
 
 func readAccount(v volume.View, vol objstore.VolumeID) (a Account, _ error) {
-	var errs [7]error
+	var errs [8]error
 	var root objstore.Attr
 	a.Usage, errs[0] = volume.QuotaUsage(v, vol)
 	a.Trash, errs[1] = volume.SummarizeTrash(v, vol)
@@ -100,6 +101,13 @@ func readAccount(v volume.View, vol objstore.VolumeID) (a Account, _ error) {
 	}
 	if !lostgroup.Closed(root) { // the command that has created it gives it its key
 		a.Encryption, errs[6] = volume.EncryptionOf(v, vol)
+	}
+	if root.HasXattr {
+		_, err := volume.GetXattr(v, root.Ino, objstore.S3BucketAttr)
+		a.Bucket = err == nil
+		if !errors.Is(err, objstore.NoAttr) {
+			errs[7] = err
+		}
 	}
 	return a, errors.Join(slices.DeleteFunc(errs[:], objstore.Gone)...)
 }

@@ -29,7 +29,8 @@ func checkChange(before volume.View, r objstore.Request, c objstore.Change, delt
 			}
 		}
 	}
-	if _, creates := c.(objstore.Create); creates {
+	_, creates := c.(objstore.Create)
+	if put, ok := c.(objstore.PutFile); creates || ok && put.Ino == 0 {
 		if _, err := volume.GetAttr(before, res.Attr.Ino); err == nil {
 			return invariant.Violated(2, "a new file gets inode %v, which is in use", res.Attr.Ino)
 		}

@@ -130,6 +130,13 @@ func (rs *Set) View(pg uint32, fn func(volume.View) error) error {
 	return g.readStateShared(func(st *engine.State) error { return fn(st) })
 }
 
+// ViewMember is View for any member. A follower's state may be out of date.
+func ViewMember(g *Group, fn func(volume.View) error) error {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return g.readStateShared(func(st *engine.State) error { return fn(st) })
+}
+
 func (g *Group) canLead() error {
 	switch {
 	case g.err != nil:

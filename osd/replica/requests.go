@@ -185,12 +185,13 @@ func (s *resultTable) silent(now int64) (delta volume.Delta) {
 
 // encodeResult: version (1), then 8 bytes each of inode, mode and nlink, uid
 // and gid, rdev, size, blocks, times, parent, orphan; has-xattr (1).
+// A regular file has no parent, so that field holds Result.Dir.
 func encodeResult(r objstore.Result) []byte {
 	a := r.Attr
 	b := []byte{1}
 	for _, v := range []uint64{
 		uint64(a.Ino), uint64(a.Mode)<<32 | uint64(a.Nlink), uint64(a.Uid)<<32 | uint64(a.Gid), uint64(a.Rdev), a.Size, a.Blocks,
-		uint64(a.Atime), uint64(a.Mtime), uint64(a.Ctime), uint64(a.Parent), uint64(r.Orphan),
+		uint64(a.Atime), uint64(a.Mtime), uint64(a.Ctime), uint64(cmp.Or(r.Dir, a.Parent)), uint64(r.Orphan),
 	} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
@@ -205,8 +206,12 @@ func decodeResult(b []byte) (objstore.Result, error) {
 		return objstore.Result{}, fmt.Errorf("kept result of %d bytes: %w", len(b), objstore.Corrupt)
 	}
 	at := func(i int) uint64 { return binary.BigEndian.Uint64(b[1+8*i:]) }
-	return objstore.Result{Orphan: objstore.Ino(at(10)), Attr: objstore.Attr{
+	r := objstore.Result{Orphan: objstore.Ino(at(10)), Attr: objstore.Attr{
 		Ino: objstore.Ino(at(0)), Mode: uint32(at(1) >> 32), Nlink: uint32(at(1)), Uid: uint32(at(2) >> 32), Gid: uint32(at(2)), Rdev: uint32(at(3)),
 		Size: at(4), Blocks: at(5), Atime: int64(at(6)), Mtime: int64(at(7)), Ctime: int64(at(8)), Parent: objstore.Ino(at(9)), HasXattr: b[89] == 1,
-	}}, nil
+	}}
+	if r.Attr.IsRegular() {
+		r.Dir, r.Attr.Parent = r.Attr.Parent, 0
+	}
+	return r, nil
 }

@@ -50,8 +50,17 @@ type Store interface {
 	Domain(pg uint32, vol objstore.VolumeID) (objstore.Ino, error)
 	// Ancestors returns the directories above an account's Domain.
 	Ancestors(pg uint32, vol objstore.VolumeID) (objstore.Ancestors, error)
+	Summary(pg uint32, vol objstore.VolumeID) (Summary, error)
 	// Predecessor returns until when another OSD led the group, and under which rules.
 	Predecessor(pg uint32) (time.Time, objstore.TierRules)
+}
+
+// Summary has the facts that decide whether a volume is spread.
+type Summary struct {
+	Domain objstore.Ino
+	Above  objstore.Ancestors
+	Bytes  uint64
+	Bucket bool
 }
 
 // Scheduler hands out tiering work. Its methods are safe for concurrent use.
@@ -82,6 +91,8 @@ type account struct {
 	notBefore time.Time         // of the next scan under that rule
 	scan      *scan             // nil between scans
 	erased    time.Time         // when a scan last found no deleted file in an unencrypted pack
+
+	spreading spreading
 }
 
 // ruleIn returns the rule for the place where the account was last seen.
@@ -141,18 +152,23 @@ type request struct {
 }
 
 func (r *request) run(g *group) (page objstore.ColdPage, err error) {
-	if err := r.refresh(g); err != nil {
-		return page, err
+	volumes := []objstore.VolumeID{r.query.From}
+	if !r.query.Only {
+		if err := r.refresh(g); err != nil {
+			return page, err
+		}
+		volumes = g.volumes
 	}
 	if !slices.Equal(g.rules, r.cm.Tier) {
 		g.rules = r.cm.Tier
 		for _, a := range g.accounts { // it may have stored its ancestors for the new rule
-			a.notBefore = time.Time{}
+			a.notBefore, a.spreading.notBefore = time.Time{}, time.Time{}
 		}
 	}
-	i, _ := slices.BinarySearch(g.volumes, max(r.query.From, objstore.RootVolume+1))
-	for ; i < len(g.volumes) && r.budget > 0 && len(page.Files) == 0; i++ {
-		vol := g.volumes[i]
+	rules, spreads := r.cm.Tier.Poll() != 0 && !r.query.Only, r.cm.Spreads()
+	i, _ := slices.BinarySearch(volumes, max(r.query.From, objstore.RootVolume+1))
+	for ; i < len(volumes) && r.budget > 0 && len(page.Files) == 0; i++ {
+		vol := volumes[i]
 		if r.cm.Group(vol) != r.pg {
 			continue
 		}
@@ -161,7 +177,14 @@ func (r *request) run(g *group) (page objstore.ColdPage, err error) {
 			a = &account{}
 			g.accounts[vol] = a
 		}
-		unfinished, err := r.visit(vol, a, &page)
+		var unfinished bool
+		var err error
+		if rules {
+			unfinished, err = r.visit(vol, a, &page)
+		}
+		if idle := err == nil && !unfinished && len(page.Files) == 0; idle && spreads {
+			unfinished, err = r.spread(vol, a, &page)
+		}
 		switch {
 		case errors.Is(err, objstore.Elsewhere) || errors.Is(err, objstore.Unavailable):
 			return objstore.ColdPage{}, err
@@ -170,14 +193,15 @@ func (r *request) run(g *group) (page objstore.ColdPage, err error) {
 				r.log.Warn("cannot scan an account for tiering", "volume", vol, "err", err)
 			}
 			a.scan, a.notBefore = nil, r.now.Add(objstore.MaxTierPoll)
+			a.spreading.notBefore = a.notBefore
 			a.rule = a.ruleIn(r.cm.Tier, vol)
 		case unfinished:
 			page.Next = vol
 			return page, nil
 		}
 	}
-	if i < len(g.volumes) {
-		page.Next = g.volumes[i]
+	if i < len(volumes) {
+		page.Next = volumes[i]
 	}
 	return page, nil
 }
@@ -301,6 +325,9 @@ func (r *request) prepare(v volume.View, vol objstore.VolumeID, a *account) erro
 	}
 	cutoff := cutoffAt(r.now, rule, vol)
 	chosen, err := newSelection(v, r.cm, vol, rule, cutoff, len(key) == 0 && erasure.Due(a.erased, r.now))
+	if r.cm.Spreads() {
+		chosen.spreadPool = r.cm.SpreadPool(a.above.After(root.Ino, a.domain))
+	}
 	if err == nil {
 		a.scan = &scan{selection: chosen, key: key, after: objstore.MakeIno(vol, 0), next: cutoff.Add(rule.Age() + rule.Interval())}
 	}

@@ -52,6 +52,12 @@ func (s *fakeStore) View(_ uint32, fn func(volume.View) error) error {
 	return fn(&s.view)
 }
 
+func (s *fakeStore) Summary(_ uint32, vol objstore.VolumeID) (Summary, error) {
+	u, err := volume.QuotaUsage(&s.view, vol)
+	_, noRecord := volume.GetXattr(&s.view, objstore.VolumeRoot(vol), objstore.S3BucketAttr)
+	return Summary{Domain: objstore.VolumeRoot(0), Bytes: u.Used.Bytes, Bucket: noRecord == nil}, err
+}
+
 func (s *fakeStore) rule(vol objstore.VolumeID, pool int, age time.Duration) {
 	s.cm.Tier.Set(objstore.TierRule{Dir: objstore.VolumeRoot(vol), Pool: pool, Seconds: int64(age / time.Second)})
 }

@@ -20,6 +20,8 @@ type selection struct {
 	merge  bool                      // the scan writes a pack, which takes in the small ones
 	erase  bool                      // a pack is sparse if it has lost any file
 
+	spreadPool int // spreading maintains the packs there until their files are cold
+
 	mutable *mutable.Search // the files that stay on the OSDs; nil unless pool is external
 	cm      *objstore.Map
 }
@@ -62,7 +64,8 @@ func (s *selection) wants(file *objstore.Attr, e objstore.Extent) bool {
 		return false
 	case packed && e.Packable():
 		here := e.Chunk.Pool() == s.pool
-		if s.small && !here {
+		spread := e.Chunk.Pool() == s.spreadPool && !cold
+		if !here && (s.small || spread) {
 			return false
 		}
 		return s.sparse[e.Chunk] || cold && !here || s.merge && here && size < smallPack

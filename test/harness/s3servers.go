@@ -39,14 +39,39 @@ func newS3Server(t testing.TB, name string) *S3Server {
 // MinIO starts a server that supports versioning and Object Lock.
 func MinIO(t testing.TB) *S3Server {
 	t.Helper()
+	s := newMinIO(t)
+	s.args = append(s.args, filepath.Join(t.TempDir(), "data"))
+	s.Start()
+	return s
+}
+
+// MinIOCluster starts servers that share one erasure set, with one drive each.
+func MinIOCluster(t testing.TB, size int) (servers []*S3Server) {
+	t.Helper()
+	var drives []string
+	for range size {
+		s := newMinIO(t)
+		servers, drives = append(servers, s), append(drives, "http://"+s.Addr+filepath.Join(t.TempDir(), "data"))
+	}
+	for _, s := range servers {
+		s.args, s.env = append(s.args, drives...), append(s.env, "MINIO_CI_CD=1") // which allows drives on the root disk
+		s.Process = Daemon(t, s.command(s.args...))
+	}
+	for _, s := range servers {
+		s.awaitHealth()
+	}
+	return servers
+}
+
+func newMinIO(t testing.TB) *S3Server {
+	t.Helper()
 	s, dir := newS3Server(t, "minio"), t.TempDir()
-	s.args = []string{"server", "--quiet", "--address", s.Addr, filepath.Join(dir, "data")}
+	s.args = []string{"server", "--quiet", "--address", s.Addr}
 	s.env = []string{
 		"HOME=" + dir, "MINIO_ROOT_USER=" + s.AccessKey, "MINIO_ROOT_PASSWORD=" + s.SecretKey,
 		"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off",
 	}
 	s.health = "http://" + s.Addr + "/minio/health/cluster"
-	s.Start()
 	return s
 }
 

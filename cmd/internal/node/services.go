@@ -151,7 +151,7 @@ func (m *mount) serveS3(ctx context.Context) (*gateway.Server, error) {
 }
 
 func (m *mount) gatewayBackend() gateway.Backend {
-	return gateway.Backend{FS: m.FS, Client: m.Client, Mount: m.fuse, Monitors: m.Command, Log: m.log}
+	return gateway.Backend{FS: m.FS, Client: m.Client, Mount: m.fuse, NoteUpload: m.NoteUpload, Monitors: m.Command, Log: m.log}
 }
 
 func (m *mount) noteS3Addr(err error) {

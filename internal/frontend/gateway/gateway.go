@@ -59,6 +59,8 @@ type Backend struct {
 	Mount    *fusefs.Mounted // if this process also mounts FS
 	Monitors monapi.Sender
 	Log      *slog.Logger
+
+	NoteUpload func(objstore.VolumeID) // see stack.Stack
 }
 
 func (b Backend) gateway(o s3.Options) *s3.Gateway {
@@ -74,7 +76,7 @@ func (b Backend) gateway(o s3.Options) *s3.Gateway {
 			return all[vol].Used.Files, all[vol].Used.Bytes, err
 		}
 	}
-	return s3.New(namespace{b.FS, b.Mount}, o)
+	return s3.New(namespace{b.FS, b.Mount, b.NoteUpload}, o)
 }
 
 // Server is a running gateway. A nil Server may be closed.

@@ -14,6 +14,8 @@ import (
 type namespace struct {
 	*cachefs.FS
 	mount *fusefs.Mounted // may be nil
+
+	noteUpload func(objstore.VolumeID)
 }
 
 type file struct{ *cachefs.Handle }
@@ -74,6 +76,7 @@ func (n namespace) MakeAccount(ctx context.Context, c objstore.Create) (a objsto
 }
 
 func (n namespace) Link(ctx context.Context, c objstore.Link) (a objstore.Attr, err error) {
+	n.noteUpload(c.Volume())
 	return a, n.change(c.Parent, c.Parent, func() (objstore.Event, error) {
 		a, err = n.FS.Link(ctx, c)
 		return objstore.Event{Kind: objstore.Created, Ino: c.Ino, Type: objstore.ModeRegular, Dir: c.Parent, Name: c.Name}, err
@@ -88,4 +91,43 @@ func (n namespace) Remove(ctx context.Context, c objstore.Remove) error {
 		}
 		return objstore.Event{Kind: objstore.Removed, Ino: c.Only, Type: typ, Dir: c.Parent, Name: c.Name}, n.FS.Remove(ctx, c)
 	})
+}
+
+func (n namespace) PutFile(ctx context.Context, c objstore.PutFile, data []byte) (r objstore.Result, err error) {
+	if c.Path.Dir, err = n.dirForMount(ctx, c.Path); err != nil {
+		return r, err
+	}
+	n.noteUpload(c.Volume())
+	err = n.change(c.Path.Dir, c.Path.Dir, func() (objstore.Event, error) {
+		r, err = cachefs.PutFile(ctx, n.FS, c, data)
+		return objstore.Event{Kind: objstore.Created, Ino: r.Attr.Ino, Type: objstore.ModeRegular, Dir: c.Path.Dir, Name: c.Path.Name()}, err
+	})
+	return r, err
+}
+
+func (n namespace) RemoveFile(ctx context.Context, c objstore.RemoveFile) (r objstore.Result, err error) {
+	if c.Path.Dir, err = n.dirForMount(ctx, c.Path); err != nil {
+		return r, err
+	}
+	err = n.change(c.Path.Dir, c.Path.Dir, func() (objstore.Event, error) {
+		r, err = cachefs.RemoveFile(ctx, n.FS, c)
+		return objstore.Event{Kind: objstore.Removed, Ino: r.Attr.Ino, Type: objstore.ModeRegular, Dir: c.Path.Dir, Name: c.Path.Name()}, err
+	})
+	return r, err
+}
+
+// dirForMount finds a file's directory, which a mount must know before it changes. It returns 0 without a mount.
+func (n namespace) dirForMount(ctx context.Context, p objstore.FilePath) (objstore.Ino, error) {
+	if n.mount == nil {
+		return 0, nil
+	}
+	dir := p.Top
+	for _, name := range p.Names[:len(p.Names)-1] {
+		a, err := n.Lookup(ctx, dir, name)
+		if err != nil {
+			return 0, err
+		}
+		dir = a.Ino
+	}
+	return dir, nil
 }

@@ -101,6 +101,9 @@ func Report(ctx context.Context, o *osd.OSD) monapi.Report {
 	for _, q := range o.NearQuotas() {
 		r.NearQuotas = append(r.NearQuotas, monapi.NearQuota(q))
 	}
+	for _, v := range o.LargeVolumes() {
+		r.LargeVolumes = append(r.LargeVolumes, monapi.LargeVolume(v))
+	}
 	if s := r.Scrub; p != nil {
 		s.Started, s.Running, s.Groups, s.TotalGroups, s.Chunks, s.TotalChunks = p.Started, p.Running, p.Groups, p.TotalGroups, p.Chunks, p.TotalChunks
 	}

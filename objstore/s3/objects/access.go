@@ -28,13 +28,9 @@ func (g *Guard) MayBucket(action string, perm Permission) error {
 	return g.may(action, arnPrefix+g.Name, perm, g.Rec.Owner, g.Rec.Grants, nil)
 }
 
-// MayWrite says whether it may make or remove an object.
+// MayWrite says whether it may make or remove an object. A Writer also keeps uploads away from mail.
 func (g *Guard) MayWrite(action, key string, extra map[string][]string) error {
-	err := g.may(action, arnPrefix+g.Name+"/"+key, PermWrite, g.Rec.Owner, g.Rec.Grants, extra)
-	if err != nil || action != "s3:PutObject" {
-		return err
-	}
-	return g.checkUpload(g.Ctx, key)
+	return g.may(action, arnPrefix+g.Name+"/"+key, PermWrite, g.Rec.Owner, g.Rec.Grants, extra)
 }
 
 // MayObject says whether it may do something with an object that exists.

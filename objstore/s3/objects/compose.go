@@ -72,7 +72,7 @@ func (w *Writer) Compose(o *Object, c Composition, cond Conditions) (*Version, e
 	case o.ETag == EmptyMD5: // may be a directory
 		return w.Write(o, EmptyPayload(), cond)
 	}
-	file, err := w.Begin(w.Ctx, w.Key, "")
+	file, err := w.Begin("")
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (w *Writer) Compose(o *Object, c Composition, cond Conditions) (*Version, e
 // CopyFrom makes an object of another's bytes, which are shared where both are in
 // one volume. What was known of them holds for the copy.
 func (w *Writer) CopyFrom(v *Version, o *Object, algorithm string, cond Conditions) (*Version, error) {
-	p, err := w.Begin(w.Ctx, w.Key, algorithm)
+	p, err := w.Begin(algorithm)
 	if err != nil {
 		return nil, err
 	}

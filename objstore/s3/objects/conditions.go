@@ -13,8 +13,12 @@ type Conditions struct {
 	Removing         bool
 }
 
+func (c Conditions) isEmpty() bool {
+	return c.Match == "" && c.NoneMatch == "" && c.Size < 0 && c.Modified.IsZero()
+}
+
 func (c Conditions) check(b *Bucket, ctx context.Context, cur *Version) error {
-	if c.Match == "" && c.NoneMatch == "" && c.Size < 0 && c.Modified.IsZero() {
+	if c.isEmpty() {
 		return nil
 	}
 	exists := cur != nil && !cur.Marker

@@ -17,4 +17,5 @@
 //
 // An object is written as a file without a name. One link then replaces the file that the gateway
 // last saw (objstore.Link.Over). If another writer was faster, the link fails and the gateway retries.
+// Most small objects need only one change, which onestep.go describes.
 package objects

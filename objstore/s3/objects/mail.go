@@ -16,7 +16,7 @@ import (
 )
 
 // This file recognizes mail, which only a grant makes accessible. docs/guides/s3.md
-// states the rule. Reads enforce it in Bucket.load, writes in Guard.MayWrite.
+// states the rule. Reads enforce it in Bucket.load, writes in Writer.checkKey.
 
 // ErrMail reports a file that is hidden from the caller. It wraps NotFound
 // because a hidden file must look like a missing one.

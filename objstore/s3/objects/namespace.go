@@ -30,6 +30,9 @@ type Namespace interface {
 	Share(ctx context.Context, c objstore.Share) error
 	Link(ctx context.Context, c objstore.Link) (objstore.Attr, error)
 	Remove(ctx context.Context, c objstore.Remove) error
+	// PutFile and RemoveFile are the functions of package cachefs.
+	PutFile(ctx context.Context, c objstore.PutFile, data []byte) (objstore.Result, error)
+	RemoveFile(ctx context.Context, c objstore.RemoveFile) (objstore.Result, error)
 	Sync(ctx context.Context, ino objstore.Ino) error
 	Encrypted(ctx context.Context, vol objstore.VolumeID) (bool, error)
 	Quotas(ctx context.Context, ino objstore.Ino) quota.Status

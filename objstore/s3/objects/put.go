@@ -123,20 +123,34 @@ func (w *Writer) CopyRange(p *Pending, src objstore.Ino, from, n uint64, sum boo
 
 // Write makes an object of a body.
 func (w *Writer) Write(o *Object, body Payload, cond Conditions) (*Version, error) {
-	key := w.Key
-	if _, dir, ok := nicePath(key); ok && dir && body.Size == 0 && !w.Versioned() {
-		return w.writeDir(o, body, cond)
+	path, ordinary := w.assumedUpload(w.Key, cond)
+	small := ordinary && body.Size >= 0 && body.Size <= objstore.ResidentMax
+	if !small {
+		if err := w.checkKey(); err != nil {
+			return nil, err
+		}
 	}
-	p, err := w.Begin(w.Ctx, key, "")
-	if err != nil {
-		return nil, err
-	}
-	defer p.File.Release()
 	if body.Size > 0 && body.Size <= MaxPut { // refused before it is sent, if the client says how much it is
 		if err := w.CheckQuota(uint64(body.Size)); err != nil {
 			return nil, err
 		}
 	}
+	if small {
+		return w.writeSmall(path, o, body, cond)
+	}
+	if _, dir, ok := nicePath(w.Key); ok && dir && body.Size == 0 && !w.Versioned() {
+		return w.writeDir(o, body, cond)
+	}
+	return w.writeInSteps(o, body, cond)
+}
+
+// writeInSteps fills a file without a name, and commits it. A known size has been charged to the quota.
+func (w *Writer) writeInSteps(o *Object, body Payload, cond Conditions) (*Version, error) {
+	p, err := w.Begin("")
+	if err != nil {
+		return nil, err
+	}
+	defer p.File.Release()
 	if err := p.Fill(w.Ctx, body, body.Size); err != nil {
 		return nil, err
 	}
@@ -177,7 +191,7 @@ func (w *Writer) writeDir(o *Object, body Payload, cond Conditions) (*Version, e
 			dir, ok, err = MakePath(w.Ctx, w.NS, w.Dir, parts, true)
 		}
 		if err == nil && !ok {
-			p, err := w.Begin(w.Ctx, key, "")
+			p, err := w.Begin("")
 			if err != nil {
 				return nil, err
 			}

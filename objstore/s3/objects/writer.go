@@ -15,14 +15,46 @@ const (
 type Writer struct {
 	*Handle
 	Key string
+
+	keyChecked bool
 }
 
 // StartWrite authorises an upload. extra has more values for policy conditions.
 func (h *Handle) StartWrite(key string, extra map[string][]string) (*Writer, error) {
+	w, err := h.StartPut(key, extra)
+	if err == nil {
+		err = w.checkKey()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return w, nil
+}
+
+// StartPut is StartWrite for a caller who goes on to Write. It reads nothing from the store: Write checks the key.
+func (h *Handle) StartPut(key string, extra map[string][]string) (*Writer, error) {
 	if err := h.MayWrite("s3:PutObject", key, extra); err != nil {
 		return nil, err
 	}
-	return &Writer{h, key}, nil
+	return &Writer{Handle: h, Key: key}, nil
+}
+
+// checkKey refuses a key that belongs to a mailbox, unless it has accepted the key before.
+func (w *Writer) checkKey() error {
+	if w.keyChecked {
+		return nil
+	}
+	err := w.checkUpload(w.Ctx, w.Key)
+	w.keyChecked = err == nil
+	return err
+}
+
+// Begin is Bucket.Begin for the writer's key.
+func (w *Writer) Begin(algorithm string) (*Pending, error) {
+	if err := w.checkKey(); err != nil {
+		return nil, err
+	}
+	return w.Bucket.Begin(w.Ctx, w.Key, algorithm)
 }
 
 // NewRecord returns the record of a private object, with the bucket's default retention.

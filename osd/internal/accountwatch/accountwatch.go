@@ -1,4 +1,5 @@
-// Package accountwatch finds the quotas that are nearly full, and the unfinished restores.
+// Package accountwatch finds the quotas that are nearly full, the unfinished restores, and the
+// volumes that take much of a disk.
 // Every replica checks its accounts, so their warnings outlast a change of leader.
 // The summaries are cached, and only changed accounts are read.
 // The leader of the root volume checks the domains.
@@ -45,11 +46,13 @@ type Watcher struct {
 	// ReadDir returns the quota and the entries of a directory of the root volume.
 	ReadDir func(pg uint32, dir objstore.Ino) (quota.Amount, domains.Listing, error)
 	Sum     domains.Loader
+	Disks   func() (Disks, error)
 	Log     *slog.Logger
 
 	mu                sync.Mutex // a leaf; only Run writes
 	accounts, domains []NearQuota
 	restoring         []objstore.Ino
+	large             []LargeVolume
 }
 
 // Near returns the fullest domains and accounts of the last check.
@@ -79,6 +82,7 @@ func (w *Watcher) Run(ctx context.Context) {
 			continue
 		}
 		accounts, restoring, items := w.checkAccounts()
+		large := w.checkSizes()
 		var near []NearQuota
 		if led {
 			var dirs int
@@ -87,7 +91,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		}
 		w.mu.Lock()
 		w.accounts, w.domains = fullest(accounts), fullest(near)
-		w.restoring = restoring
+		w.restoring, w.large = restoring, large
 		w.mu.Unlock()
 		due = time.Now().Add(checkEvery + time.Duration(items)*checkPerItem)
 	}

@@ -2661,6 +2661,8 @@ type Result struct {
 	Over          uint64                 `protobuf:"varint,6,opt,name=over,proto3" json:"over,omitempty"`
 	Own           bool                   `protobuf:"varint,7,opt,name=own,proto3" json:"own,omitempty"`
 	Next          uint64                 `protobuf:"varint,8,opt,name=next,proto3" json:"next,omitempty"`
+	Dir           uint64                 `protobuf:"varint,9,opt,name=dir,proto3" json:"dir,omitempty"`
+	Occupied      bool                   `protobuf:"varint,10,opt,name=occupied,proto3" json:"occupied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2749,6 +2751,20 @@ func (x *Result) GetNext() uint64 {
 		return x.Next
 	}
 	return 0
+}
+
+func (x *Result) GetDir() uint64 {
+	if x != nil {
+		return x.Dir
+	}
+	return 0
+}
+
+func (x *Result) GetOccupied() bool {
+	if x != nil {
+		return x.Occupied
+	}
+	return false
 }
 
 type ApplyMadeRequest struct {
@@ -3026,6 +3042,8 @@ type Change struct {
 	//	*Change_EmptyTrash
 	//	*Change_EncryptBodies
 	//	*Change_Preserve
+	//	*Change_PutFile
+	//	*Change_RemoveFile
 	Change        isChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3275,6 +3293,24 @@ func (x *Change) GetPreserve() *Preserve {
 	return nil
 }
 
+func (x *Change) GetPutFile() *PutFile {
+	if x != nil {
+		if x, ok := x.Change.(*Change_PutFile); ok {
+			return x.PutFile
+		}
+	}
+	return nil
+}
+
+func (x *Change) GetRemoveFile() *FilePath {
+	if x != nil {
+		if x, ok := x.Change.(*Change_RemoveFile); ok {
+			return x.RemoveFile
+		}
+	}
+	return nil
+}
+
 type isChange_Change interface {
 	isChange_Change()
 }
@@ -3371,6 +3407,14 @@ type Change_Preserve struct {
 	Preserve *Preserve `protobuf:"bytes,31,opt,name=preserve,proto3,oneof"`
 }
 
+type Change_PutFile struct {
+	PutFile *PutFile `protobuf:"bytes,40,opt,name=put_file,json=putFile,proto3,oneof"`
+}
+
+type Change_RemoveFile struct {
+	RemoveFile *FilePath `protobuf:"bytes,41,opt,name=remove_file,json=removeFile,proto3,oneof"`
+}
+
 func (*Change_Create) isChange_Change() {}
 
 func (*Change_Link) isChange_Change() {}
@@ -3416,6 +3460,10 @@ func (*Change_EmptyTrash) isChange_Change() {}
 func (*Change_EncryptBodies) isChange_Change() {}
 
 func (*Change_Preserve) isChange_Change() {}
+
+func (*Change_PutFile) isChange_Change() {}
+
+func (*Change_RemoveFile) isChange_Change() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4005,6 +4053,250 @@ func (x *Share) GetMtime() int64 {
 	return 0
 }
 
+type Names struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         [][]byte               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Names) Reset() {
+	*x = Names{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Names) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Names) ProtoMessage() {}
+
+func (x *Names) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Names.ProtoReflect.Descriptor instead.
+func (*Names) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *Names) GetNames() [][]byte {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type FilePath struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Top           uint64                 `protobuf:"varint,1,opt,name=top,proto3" json:"top,omitempty"`
+	Names         *Names                 `protobuf:"bytes,2,opt,name=names,proto3" json:"names,omitempty"`
+	Dir           uint64                 `protobuf:"varint,3,opt,name=dir,proto3" json:"dir,omitempty"`
+	Bucket        []byte                 `protobuf:"bytes,4,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Absent        *Names                 `protobuf:"bytes,5,opt,name=absent,proto3" json:"absent,omitempty"`
+	Without       []*Names               `protobuf:"bytes,6,rep,name=without,proto3" json:"without,omitempty"`
+	Existing      uint32                 `protobuf:"varint,7,opt,name=existing,proto3" json:"existing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FilePath) Reset() {
+	*x = FilePath{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FilePath) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FilePath) ProtoMessage() {}
+
+func (x *FilePath) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FilePath.ProtoReflect.Descriptor instead.
+func (*FilePath) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *FilePath) GetTop() uint64 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
+}
+
+func (x *FilePath) GetNames() *Names {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *FilePath) GetDir() uint64 {
+	if x != nil {
+		return x.Dir
+	}
+	return 0
+}
+
+func (x *FilePath) GetBucket() []byte {
+	if x != nil {
+		return x.Bucket
+	}
+	return nil
+}
+
+func (x *FilePath) GetAbsent() *Names {
+	if x != nil {
+		return x.Absent
+	}
+	return nil
+}
+
+func (x *FilePath) GetWithout() []*Names {
+	if x != nil {
+		return x.Without
+	}
+	return nil
+}
+
+func (x *FilePath) GetExisting() uint32 {
+	if x != nil {
+		return x.Existing
+	}
+	return 0
+}
+
+type PutFile struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          *FilePath              `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
+	Mode          uint32                 `protobuf:"varint,3,opt,name=mode,proto3" json:"mode,omitempty"`
+	SetOwner      bool                   `protobuf:"varint,4,opt,name=set_owner,json=setOwner,proto3" json:"set_owner,omitempty"`
+	Uid           uint32                 `protobuf:"varint,5,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid           uint32                 `protobuf:"varint,6,opt,name=gid,proto3" json:"gid,omitempty"`
+	Mtime         int64                  `protobuf:"fixed64,7,opt,name=mtime,proto3" json:"mtime,omitempty"`
+	Body          []*Extent              `protobuf:"bytes,8,rep,name=body,proto3" json:"body,omitempty"`
+	Record        []byte                 `protobuf:"bytes,9,opt,name=record,proto3" json:"record,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutFile) Reset() {
+	*x = PutFile{}
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutFile) ProtoMessage() {}
+
+func (x *PutFile) ProtoReflect() protoreflect.Message {
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutFile.ProtoReflect.Descriptor instead.
+func (*PutFile) Descriptor() ([]byte, []int) {
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *PutFile) GetPath() *FilePath {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *PutFile) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *PutFile) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *PutFile) GetSetOwner() bool {
+	if x != nil {
+		return x.SetOwner
+	}
+	return false
+}
+
+func (x *PutFile) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *PutFile) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *PutFile) GetMtime() int64 {
+	if x != nil {
+		return x.Mtime
+	}
+	return 0
+}
+
+func (x *PutFile) GetBody() []*Extent {
+	if x != nil {
+		return x.Body
+	}
+	return nil
+}
+
+func (x *PutFile) GetRecord() []byte {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
 type Preserve struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -4016,7 +4308,7 @@ type Preserve struct {
 
 func (x *Preserve) Reset() {
 	*x = Preserve{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[56]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4320,7 @@ func (x *Preserve) String() string {
 func (*Preserve) ProtoMessage() {}
 
 func (x *Preserve) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[56]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4333,7 @@ func (x *Preserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preserve.ProtoReflect.Descriptor instead.
 func (*Preserve) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{56}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Preserve) GetIno() uint64 {
@@ -4079,7 +4371,7 @@ type MoveChunk struct {
 
 func (x *MoveChunk) Reset() {
 	*x = MoveChunk{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[57]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4091,7 +4383,7 @@ func (x *MoveChunk) String() string {
 func (*MoveChunk) ProtoMessage() {}
 
 func (x *MoveChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[57]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4104,7 +4396,7 @@ func (x *MoveChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveChunk.ProtoReflect.Descriptor instead.
 func (*MoveChunk) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{57}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MoveChunk) GetIno() uint64 {
@@ -4160,7 +4452,7 @@ type Pack struct {
 
 func (x *Pack) Reset() {
 	*x = Pack{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[58]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4172,7 +4464,7 @@ func (x *Pack) String() string {
 func (*Pack) ProtoMessage() {}
 
 func (x *Pack) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[58]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4185,7 +4477,7 @@ func (x *Pack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pack.ProtoReflect.Descriptor instead.
 func (*Pack) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{58}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Pack) GetVol() uint32 {
@@ -4222,7 +4514,7 @@ type PackMove struct {
 
 func (x *PackMove) Reset() {
 	*x = PackMove{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[59]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4234,7 +4526,7 @@ func (x *PackMove) String() string {
 func (*PackMove) ProtoMessage() {}
 
 func (x *PackMove) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[59]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4247,7 +4539,7 @@ func (x *PackMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackMove.ProtoReflect.Descriptor instead.
 func (*PackMove) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{59}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PackMove) GetIno() uint64 {
@@ -4298,7 +4590,7 @@ type SetXattr struct {
 
 func (x *SetXattr) Reset() {
 	*x = SetXattr{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[60]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4602,7 @@ func (x *SetXattr) String() string {
 func (*SetXattr) ProtoMessage() {}
 
 func (x *SetXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[60]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4615,7 @@ func (x *SetXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetXattr.ProtoReflect.Descriptor instead.
 func (*SetXattr) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{60}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SetXattr) GetIno() uint64 {
@@ -4371,7 +4663,7 @@ type RemoveXattr struct {
 
 func (x *RemoveXattr) Reset() {
 	*x = RemoveXattr{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +4675,7 @@ func (x *RemoveXattr) String() string {
 func (*RemoveXattr) ProtoMessage() {}
 
 func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[61]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +4688,7 @@ func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveXattr.ProtoReflect.Descriptor instead.
 func (*RemoveXattr) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{61}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RemoveXattr) GetIno() uint64 {
@@ -4423,7 +4715,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4435,7 +4727,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[62]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4448,7 +4740,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{62}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Purge) GetVol() uint32 {
@@ -4475,7 +4767,7 @@ type ReserveVolume struct {
 
 func (x *ReserveVolume) Reset() {
 	*x = ReserveVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +4779,7 @@ func (x *ReserveVolume) String() string {
 func (*ReserveVolume) ProtoMessage() {}
 
 func (x *ReserveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[63]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +4792,7 @@ func (x *ReserveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveVolume.ProtoReflect.Descriptor instead.
 func (*ReserveVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{63}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReserveVolume) GetParent() uint64 {
@@ -4530,7 +4822,7 @@ type InitVolume struct {
 
 func (x *InitVolume) Reset() {
 	*x = InitVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4542,7 +4834,7 @@ func (x *InitVolume) String() string {
 func (*InitVolume) ProtoMessage() {}
 
 func (x *InitVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[64]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4555,7 +4847,7 @@ func (x *InitVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitVolume.ProtoReflect.Descriptor instead.
 func (*InitVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{64}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *InitVolume) GetVol() uint32 {
@@ -4604,7 +4896,7 @@ type AttachVolume struct {
 
 func (x *AttachVolume) Reset() {
 	*x = AttachVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4908,7 @@ func (x *AttachVolume) String() string {
 func (*AttachVolume) ProtoMessage() {}
 
 func (x *AttachVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[65]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4921,7 @@ func (x *AttachVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachVolume.ProtoReflect.Descriptor instead.
 func (*AttachVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{65}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AttachVolume) GetVol() uint32 {
@@ -4663,7 +4955,7 @@ type SealVolume struct {
 
 func (x *SealVolume) Reset() {
 	*x = SealVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4967,7 @@ func (x *SealVolume) String() string {
 func (*SealVolume) ProtoMessage() {}
 
 func (x *SealVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[66]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4980,7 @@ func (x *SealVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealVolume.ProtoReflect.Descriptor instead.
 func (*SealVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{66}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SealVolume) GetVol() uint32 {
@@ -4714,7 +5006,7 @@ type DropVolume struct {
 
 func (x *DropVolume) Reset() {
 	*x = DropVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +5018,7 @@ func (x *DropVolume) String() string {
 func (*DropVolume) ProtoMessage() {}
 
 func (x *DropVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[67]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +5031,7 @@ func (x *DropVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropVolume.ProtoReflect.Descriptor instead.
 func (*DropVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{67}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DropVolume) GetVol() uint32 {
@@ -4759,7 +5051,7 @@ type PendVolume struct {
 
 func (x *PendVolume) Reset() {
 	*x = PendVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4771,7 +5063,7 @@ func (x *PendVolume) String() string {
 func (*PendVolume) ProtoMessage() {}
 
 func (x *PendVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[68]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4784,7 +5076,7 @@ func (x *PendVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendVolume.ProtoReflect.Descriptor instead.
 func (*PendVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{68}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PendVolume) GetVol() uint32 {
@@ -4812,7 +5104,7 @@ type Reparent struct {
 
 func (x *Reparent) Reset() {
 	*x = Reparent{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4824,7 +5116,7 @@ func (x *Reparent) String() string {
 func (*Reparent) ProtoMessage() {}
 
 func (x *Reparent) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[69]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4837,7 +5129,7 @@ func (x *Reparent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reparent.ProtoReflect.Descriptor instead.
 func (*Reparent) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{69}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Reparent) GetVol() uint32 {
@@ -4871,7 +5163,7 @@ type FreeChunks struct {
 
 func (x *FreeChunks) Reset() {
 	*x = FreeChunks{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4883,7 +5175,7 @@ func (x *FreeChunks) String() string {
 func (*FreeChunks) ProtoMessage() {}
 
 func (x *FreeChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[70]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4896,7 +5188,7 @@ func (x *FreeChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeChunks.ProtoReflect.Descriptor instead.
 func (*FreeChunks) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{70}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FreeChunks) GetVol() uint32 {
@@ -4923,7 +5215,7 @@ type TrashID struct {
 
 func (x *TrashID) Reset() {
 	*x = TrashID{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4935,7 +5227,7 @@ func (x *TrashID) String() string {
 func (*TrashID) ProtoMessage() {}
 
 func (x *TrashID) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[71]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4948,7 +5240,7 @@ func (x *TrashID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashID.ProtoReflect.Descriptor instead.
 func (*TrashID) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{71}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TrashID) GetDeleted() int64 {
@@ -4975,7 +5267,7 @@ type EmptyTrash struct {
 
 func (x *EmptyTrash) Reset() {
 	*x = EmptyTrash{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4987,7 +5279,7 @@ func (x *EmptyTrash) String() string {
 func (*EmptyTrash) ProtoMessage() {}
 
 func (x *EmptyTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[72]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5000,7 +5292,7 @@ func (x *EmptyTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EmptyTrash.ProtoReflect.Descriptor instead.
 func (*EmptyTrash) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{72}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *EmptyTrash) GetVol() uint32 {
@@ -5029,7 +5321,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5333,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[73]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5346,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{73}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TrashRequest) GetPg() uint32 {
@@ -5097,7 +5389,7 @@ type TrashEntry struct {
 
 func (x *TrashEntry) Reset() {
 	*x = TrashEntry{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5401,7 @@ func (x *TrashEntry) String() string {
 func (*TrashEntry) ProtoMessage() {}
 
 func (x *TrashEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[74]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5414,7 @@ func (x *TrashEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashEntry.ProtoReflect.Descriptor instead.
 func (*TrashEntry) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{74}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TrashEntry) GetId() *TrashID {
@@ -5162,7 +5454,7 @@ type TrashResponse struct {
 
 func (x *TrashResponse) Reset() {
 	*x = TrashResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5174,7 +5466,7 @@ func (x *TrashResponse) String() string {
 func (*TrashResponse) ProtoMessage() {}
 
 func (x *TrashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[75]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5187,7 +5479,7 @@ func (x *TrashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashResponse.ProtoReflect.Descriptor instead.
 func (*TrashResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{75}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *TrashResponse) GetEntries() []*TrashEntry {
@@ -5208,7 +5500,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5220,7 +5512,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[76]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5233,7 +5525,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{76}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *HoldRequest) GetPg() uint32 {
@@ -5267,7 +5559,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5279,7 +5571,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[77]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5584,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{77}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ResumeRequest) GetPg() uint32 {
@@ -5318,7 +5610,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5330,7 +5622,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[78]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5343,7 +5635,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{78}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ResumeResponse) GetConflicts() []uint32 {
@@ -5363,7 +5655,7 @@ type ResultsRequest struct {
 
 func (x *ResultsRequest) Reset() {
 	*x = ResultsRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5375,7 +5667,7 @@ func (x *ResultsRequest) String() string {
 func (*ResultsRequest) ProtoMessage() {}
 
 func (x *ResultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[79]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5388,7 +5680,7 @@ func (x *ResultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultsRequest.ProtoReflect.Descriptor instead.
 func (*ResultsRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{79}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ResultsRequest) GetPg() uint32 {
@@ -5414,7 +5706,7 @@ type ResultsResponse struct {
 
 func (x *ResultsResponse) Reset() {
 	*x = ResultsResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5718,7 @@ func (x *ResultsResponse) String() string {
 func (*ResultsResponse) ProtoMessage() {}
 
 func (x *ResultsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[80]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5731,7 @@ func (x *ResultsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultsResponse.ProtoReflect.Descriptor instead.
 func (*ResultsResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{80}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ResultsResponse) GetResults() map[uint64]*Result {
@@ -5459,7 +5751,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5471,7 +5763,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[81]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5484,7 +5776,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{81}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ForgetRequest) GetPg() uint32 {
@@ -5511,7 +5803,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5523,7 +5815,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[82]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5536,7 +5828,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{82}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReleaseRequest) GetPg() uint32 {
@@ -5563,7 +5855,7 @@ type AcquireRequest struct {
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5575,7 +5867,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[83]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5588,7 +5880,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{83}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *AcquireRequest) GetPg() uint32 {
@@ -5615,7 +5907,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5627,7 +5919,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[84]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5640,7 +5932,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{84}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Grant) GetDelegation() uint64 {
@@ -5667,7 +5959,7 @@ type HeldLock struct {
 
 func (x *HeldLock) Reset() {
 	*x = HeldLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5679,7 +5971,7 @@ func (x *HeldLock) String() string {
 func (*HeldLock) ProtoMessage() {}
 
 func (x *HeldLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[85]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5692,7 +5984,7 @@ func (x *HeldLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldLock.ProtoReflect.Descriptor instead.
 func (*HeldLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{85}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *HeldLock) GetIno() uint64 {
@@ -5724,7 +6016,7 @@ type FileLock struct {
 
 func (x *FileLock) Reset() {
 	*x = FileLock{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5736,7 +6028,7 @@ func (x *FileLock) String() string {
 func (*FileLock) ProtoMessage() {}
 
 func (x *FileLock) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[86]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5749,7 +6041,7 @@ func (x *FileLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileLock.ProtoReflect.Descriptor instead.
 func (*FileLock) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{86}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FileLock) GetSession() uint64 {
@@ -5815,7 +6107,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5827,7 +6119,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[87]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5840,7 +6132,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{87}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *LockRequest) GetPg() uint32 {
@@ -5893,7 +6185,7 @@ type WaitsRequest struct {
 
 func (x *WaitsRequest) Reset() {
 	*x = WaitsRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5905,7 +6197,7 @@ func (x *WaitsRequest) String() string {
 func (*WaitsRequest) ProtoMessage() {}
 
 func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[88]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5918,7 +6210,7 @@ func (x *WaitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsRequest.ProtoReflect.Descriptor instead.
 func (*WaitsRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{88}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
 }
 
 type WaitsResponse struct {
@@ -5930,7 +6222,7 @@ type WaitsResponse struct {
 
 func (x *WaitsResponse) Reset() {
 	*x = WaitsResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5942,7 +6234,7 @@ func (x *WaitsResponse) String() string {
 func (*WaitsResponse) ProtoMessage() {}
 
 func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[89]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5955,7 +6247,7 @@ func (x *WaitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitsResponse.ProtoReflect.Descriptor instead.
 func (*WaitsResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{89}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *WaitsResponse) GetWaiting() []*Waiting {
@@ -5976,7 +6268,7 @@ type Waiting struct {
 
 func (x *Waiting) Reset() {
 	*x = Waiting{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5988,7 +6280,7 @@ func (x *Waiting) String() string {
 func (*Waiting) ProtoMessage() {}
 
 func (x *Waiting) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[90]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6001,7 +6293,7 @@ func (x *Waiting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiting.ProtoReflect.Descriptor instead.
 func (*Waiting) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{90}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Waiting) GetOwner() *LockOwner {
@@ -6036,7 +6328,7 @@ type LockOwner struct {
 
 func (x *LockOwner) Reset() {
 	*x = LockOwner{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6048,7 +6340,7 @@ func (x *LockOwner) String() string {
 func (*LockOwner) ProtoMessage() {}
 
 func (x *LockOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[91]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6061,7 +6353,7 @@ func (x *LockOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwner.ProtoReflect.Descriptor instead.
 func (*LockOwner) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{91}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *LockOwner) GetSession() uint64 {
@@ -6096,7 +6388,7 @@ type LockAnswer struct {
 
 func (x *LockAnswer) Reset() {
 	*x = LockAnswer{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6108,7 +6400,7 @@ func (x *LockAnswer) String() string {
 func (*LockAnswer) ProtoMessage() {}
 
 func (x *LockAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[92]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6121,7 +6413,7 @@ func (x *LockAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAnswer.ProtoReflect.Descriptor instead.
 func (*LockAnswer) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{92}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *LockAnswer) GetGranted() bool {
@@ -6154,7 +6446,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6166,7 +6458,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[93]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6179,7 +6471,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{93}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *HoldResponse) GetKnown() bool {
@@ -6205,7 +6497,7 @@ type FromWatcher struct {
 
 func (x *FromWatcher) Reset() {
 	*x = FromWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6217,7 +6509,7 @@ func (x *FromWatcher) String() string {
 func (*FromWatcher) ProtoMessage() {}
 
 func (x *FromWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[94]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6230,7 +6522,7 @@ func (x *FromWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromWatcher.ProtoReflect.Descriptor instead.
 func (*FromWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{94}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *FromWatcher) GetSession() uint64 {
@@ -6294,7 +6586,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6306,7 +6598,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[95]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6319,7 +6611,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{95}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Ack) GetSeq() uint64 {
@@ -6365,7 +6657,7 @@ type ToWatcher struct {
 
 func (x *ToWatcher) Reset() {
 	*x = ToWatcher{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6377,7 +6669,7 @@ func (x *ToWatcher) String() string {
 func (*ToWatcher) ProtoMessage() {}
 
 func (x *ToWatcher) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[96]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6390,7 +6682,7 @@ func (x *ToWatcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToWatcher.ProtoReflect.Descriptor instead.
 func (*ToWatcher) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{96}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ToWatcher) GetStream() uint64 {
@@ -6450,7 +6742,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6754,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[97]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6767,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{97}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Push) GetSeq() uint64 {
@@ -6542,7 +6834,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6554,7 +6846,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[98]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6567,7 +6859,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{98}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Event) GetKind() uint32 {
@@ -6628,7 +6920,7 @@ type ChunkList struct {
 
 func (x *ChunkList) Reset() {
 	*x = ChunkList{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6640,7 +6932,7 @@ func (x *ChunkList) String() string {
 func (*ChunkList) ProtoMessage() {}
 
 func (x *ChunkList) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[99]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6653,7 +6945,7 @@ func (x *ChunkList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkList.ProtoReflect.Descriptor instead.
 func (*ChunkList) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{99}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ChunkList) GetIds() []*ChunkID {
@@ -6673,7 +6965,7 @@ type WantedChunksRequest struct {
 
 func (x *WantedChunksRequest) Reset() {
 	*x = WantedChunksRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +6977,7 @@ func (x *WantedChunksRequest) String() string {
 func (*WantedChunksRequest) ProtoMessage() {}
 
 func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[100]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +6990,7 @@ func (x *WantedChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WantedChunksRequest.ProtoReflect.Descriptor instead.
 func (*WantedChunksRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{100}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *WantedChunksRequest) GetPg() uint32 {
@@ -6726,7 +7018,7 @@ type Shards struct {
 
 func (x *Shards) Reset() {
 	*x = Shards{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6738,7 +7030,7 @@ func (x *Shards) String() string {
 func (*Shards) ProtoMessage() {}
 
 func (x *Shards) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[101]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6751,7 +7043,7 @@ func (x *Shards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shards.ProtoReflect.Descriptor instead.
 func (*Shards) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{101}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Shards) GetHeld() []byte {
@@ -6771,7 +7063,7 @@ type Answers struct {
 
 func (x *Answers) Reset() {
 	*x = Answers{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6783,7 +7075,7 @@ func (x *Answers) String() string {
 func (*Answers) ProtoMessage() {}
 
 func (x *Answers) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[102]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6796,7 +7088,7 @@ func (x *Answers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answers.ProtoReflect.Descriptor instead.
 func (*Answers) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{102}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Answers) GetYes() []bool {
@@ -6815,7 +7107,7 @@ type FetchChunkResponse struct {
 
 func (x *FetchChunkResponse) Reset() {
 	*x = FetchChunkResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6827,7 +7119,7 @@ func (x *FetchChunkResponse) String() string {
 func (*FetchChunkResponse) ProtoMessage() {}
 
 func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[103]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6840,7 +7132,7 @@ func (x *FetchChunkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchChunkResponse.ProtoReflect.Descriptor instead.
 func (*FetchChunkResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{103}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *FetchChunkResponse) GetData() []byte {
@@ -6860,7 +7152,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6872,7 +7164,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[104]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6885,7 +7177,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{104}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *MembersResponse) GetTerm() uint64 {
@@ -6914,7 +7206,7 @@ type DigestRequest struct {
 
 func (x *DigestRequest) Reset() {
 	*x = DigestRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6926,7 +7218,7 @@ func (x *DigestRequest) String() string {
 func (*DigestRequest) ProtoMessage() {}
 
 func (x *DigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[105]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6939,7 +7231,7 @@ func (x *DigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
 func (*DigestRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{105}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DigestRequest) GetPg() uint32 {
@@ -6981,7 +7273,7 @@ type DigestResponse struct {
 
 func (x *DigestResponse) Reset() {
 	*x = DigestResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6993,7 +7285,7 @@ func (x *DigestResponse) String() string {
 func (*DigestResponse) ProtoMessage() {}
 
 func (x *DigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[106]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7006,7 +7298,7 @@ func (x *DigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestResponse.ProtoReflect.Descriptor instead.
 func (*DigestResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{106}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DigestResponse) GetSum() []byte {
@@ -7040,7 +7332,7 @@ type KeySum struct {
 
 func (x *KeySum) Reset() {
 	*x = KeySum{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7052,7 +7344,7 @@ func (x *KeySum) String() string {
 func (*KeySum) ProtoMessage() {}
 
 func (x *KeySum) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[107]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7065,7 +7357,7 @@ func (x *KeySum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeySum.ProtoReflect.Descriptor instead.
 func (*KeySum) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{107}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *KeySum) GetKey() []byte {
@@ -7092,7 +7384,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7104,7 +7396,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[108]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7117,7 +7409,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{108}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ReplaceRequest) GetPg() uint32 {
@@ -7143,7 +7435,7 @@ type GroupPiece struct {
 
 func (x *GroupPiece) Reset() {
 	*x = GroupPiece{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7155,7 +7447,7 @@ func (x *GroupPiece) String() string {
 func (*GroupPiece) ProtoMessage() {}
 
 func (x *GroupPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[109]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7168,7 +7460,7 @@ func (x *GroupPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPiece.ProtoReflect.Descriptor instead.
 func (*GroupPiece) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{109}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *GroupPiece) GetHead() *GroupHead {
@@ -7191,7 +7483,7 @@ type GroupHead struct {
 
 func (x *GroupHead) Reset() {
 	*x = GroupHead{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7203,7 +7495,7 @@ func (x *GroupHead) String() string {
 func (*GroupHead) ProtoMessage() {}
 
 func (x *GroupHead) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[110]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7216,7 +7508,7 @@ func (x *GroupHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHead.ProtoReflect.Descriptor instead.
 func (*GroupHead) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{110}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *GroupHead) GetIndex() uint64 {
@@ -7274,7 +7566,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7286,7 +7578,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[111]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7299,7 +7591,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{111}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SnapshotRequest) GetRequest() isSnapshotRequest_Request {
@@ -7450,7 +7742,7 @@ type ItemBounds struct {
 
 func (x *ItemBounds) Reset() {
 	*x = ItemBounds{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7462,7 +7754,7 @@ func (x *ItemBounds) String() string {
 func (*ItemBounds) ProtoMessage() {}
 
 func (x *ItemBounds) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[112]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7475,7 +7767,7 @@ func (x *ItemBounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemBounds.ProtoReflect.Descriptor instead.
 func (*ItemBounds) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{112}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ItemBounds) GetAfter() []byte {
@@ -7512,7 +7804,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7524,7 +7816,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[113]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7537,7 +7829,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{113}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SnapshotResponse) GetHead() *GroupPiece {
@@ -7634,7 +7926,7 @@ type VolumeSum struct {
 
 func (x *VolumeSum) Reset() {
 	*x = VolumeSum{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7646,7 +7938,7 @@ func (x *VolumeSum) String() string {
 func (*VolumeSum) ProtoMessage() {}
 
 func (x *VolumeSum) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[114]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7659,7 +7951,7 @@ func (x *VolumeSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSum.ProtoReflect.Descriptor instead.
 func (*VolumeSum) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{114}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *VolumeSum) GetVolume() uint32 {
@@ -7686,7 +7978,7 @@ type ItemRange struct {
 
 func (x *ItemRange) Reset() {
 	*x = ItemRange{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7698,7 +7990,7 @@ func (x *ItemRange) String() string {
 func (*ItemRange) ProtoMessage() {}
 
 func (x *ItemRange) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[115]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7711,7 +8003,7 @@ func (x *ItemRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemRange.ProtoReflect.Descriptor instead.
 func (*ItemRange) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{115}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ItemRange) GetLast() []byte {
@@ -7739,7 +8031,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7751,7 +8043,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[116]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7764,7 +8056,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{116}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Item) GetKey() []byte {
@@ -7801,7 +8093,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7813,7 +8105,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[117]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7826,7 +8118,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{117}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -7860,7 +8152,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7872,7 +8164,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[118]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7885,7 +8177,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{118}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *RaftMessage) GetPg() uint32 {
@@ -7912,7 +8204,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7924,7 +8216,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[119]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7937,7 +8229,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{119}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Beat) GetHeartbeat() uint64 {
@@ -7961,13 +8253,14 @@ type ColdFilesRequest struct {
 	From          uint32                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
 	HasKeys       bool                   `protobuf:"varint,4,opt,name=has_keys,json=hasKeys,proto3" json:"has_keys,omitempty"`
 	External      []uint32               `protobuf:"varint,5,rep,packed,name=external,proto3" json:"external,omitempty"`
+	Only          bool                   `protobuf:"varint,10,opt,name=only,proto3" json:"only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ColdFilesRequest) Reset() {
 	*x = ColdFilesRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7979,7 +8272,7 @@ func (x *ColdFilesRequest) String() string {
 func (*ColdFilesRequest) ProtoMessage() {}
 
 func (x *ColdFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[120]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7992,7 +8285,7 @@ func (x *ColdFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFilesRequest.ProtoReflect.Descriptor instead.
 func (*ColdFilesRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{120}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ColdFilesRequest) GetPg() uint32 {
@@ -8030,6 +8323,13 @@ func (x *ColdFilesRequest) GetExternal() []uint32 {
 	return nil
 }
 
+func (x *ColdFilesRequest) GetOnly() bool {
+	if x != nil {
+		return x.Only
+	}
+	return false
+}
+
 type ColdFile struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -8040,7 +8340,7 @@ type ColdFile struct {
 
 func (x *ColdFile) Reset() {
 	*x = ColdFile{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8052,7 +8352,7 @@ func (x *ColdFile) String() string {
 func (*ColdFile) ProtoMessage() {}
 
 func (x *ColdFile) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[121]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8065,7 +8365,7 @@ func (x *ColdFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFile.ProtoReflect.Descriptor instead.
 func (*ColdFile) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{121}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ColdFile) GetIno() uint64 {
@@ -8095,7 +8395,7 @@ type ColdFilesResponse struct {
 
 func (x *ColdFilesResponse) Reset() {
 	*x = ColdFilesResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8107,7 +8407,7 @@ func (x *ColdFilesResponse) String() string {
 func (*ColdFilesResponse) ProtoMessage() {}
 
 func (x *ColdFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[122]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8120,7 +8420,7 @@ func (x *ColdFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdFilesResponse.ProtoReflect.Descriptor instead.
 func (*ColdFilesResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{122}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ColdFilesResponse) GetVolume() uint32 {
@@ -8169,7 +8469,7 @@ type PlainRequest struct {
 
 func (x *PlainRequest) Reset() {
 	*x = PlainRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8181,7 +8481,7 @@ func (x *PlainRequest) String() string {
 func (*PlainRequest) ProtoMessage() {}
 
 func (x *PlainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[123]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8194,7 +8494,7 @@ func (x *PlainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainRequest.ProtoReflect.Descriptor instead.
 func (*PlainRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{123}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *PlainRequest) GetPg() uint32 {
@@ -8230,7 +8530,7 @@ type PlainVolume struct {
 
 func (x *PlainVolume) Reset() {
 	*x = PlainVolume{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8242,7 +8542,7 @@ func (x *PlainVolume) String() string {
 func (*PlainVolume) ProtoMessage() {}
 
 func (x *PlainVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[124]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8255,7 +8555,7 @@ func (x *PlainVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainVolume.ProtoReflect.Descriptor instead.
 func (*PlainVolume) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{124}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *PlainVolume) GetVolume() uint32 {
@@ -8295,7 +8595,7 @@ type PlainVolumesResponse struct {
 
 func (x *PlainVolumesResponse) Reset() {
 	*x = PlainVolumesResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8307,7 +8607,7 @@ func (x *PlainVolumesResponse) String() string {
 func (*PlainVolumesResponse) ProtoMessage() {}
 
 func (x *PlainVolumesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[125]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8320,7 +8620,7 @@ func (x *PlainVolumesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainVolumesResponse.ProtoReflect.Descriptor instead.
 func (*PlainVolumesResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{125}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PlainVolumesResponse) GetVolumes() []*PlainVolume {
@@ -8341,7 +8641,7 @@ type PlainFilesResponse struct {
 
 func (x *PlainFilesResponse) Reset() {
 	*x = PlainFilesResponse{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8353,7 +8653,7 @@ func (x *PlainFilesResponse) String() string {
 func (*PlainFilesResponse) ProtoMessage() {}
 
 func (x *PlainFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[126]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8366,7 +8666,7 @@ func (x *PlainFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainFilesResponse.ProtoReflect.Descriptor instead.
 func (*PlainFilesResponse) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{126}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PlainFilesResponse) GetKey() []byte {
@@ -8400,7 +8700,7 @@ type EncryptBodies struct {
 
 func (x *EncryptBodies) Reset() {
 	*x = EncryptBodies{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8412,7 +8712,7 @@ func (x *EncryptBodies) String() string {
 func (*EncryptBodies) ProtoMessage() {}
 
 func (x *EncryptBodies) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[127]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8425,7 +8725,7 @@ func (x *EncryptBodies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptBodies.ProtoReflect.Descriptor instead.
 func (*EncryptBodies) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{127}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *EncryptBodies) GetVol() uint32 {
@@ -8453,7 +8753,7 @@ type EncryptedBody struct {
 
 func (x *EncryptedBody) Reset() {
 	*x = EncryptedBody{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[128]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8465,7 +8765,7 @@ func (x *EncryptedBody) String() string {
 func (*EncryptedBody) ProtoMessage() {}
 
 func (x *EncryptedBody) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[128]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8478,7 +8778,7 @@ func (x *EncryptedBody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptedBody.ProtoReflect.Descriptor instead.
 func (*EncryptedBody) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{128}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *EncryptedBody) GetIno() uint64 {
@@ -8513,7 +8813,7 @@ type RelocateRequest struct {
 
 func (x *RelocateRequest) Reset() {
 	*x = RelocateRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8525,7 +8825,7 @@ func (x *RelocateRequest) String() string {
 func (*RelocateRequest) ProtoMessage() {}
 
 func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[129]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8538,7 +8838,7 @@ func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateRequest.ProtoReflect.Descriptor instead.
 func (*RelocateRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{129}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RelocateRequest) GetPg() uint32 {
@@ -8570,7 +8870,7 @@ type ActivityRequest struct {
 
 func (x *ActivityRequest) Reset() {
 	*x = ActivityRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[130]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8582,7 +8882,7 @@ func (x *ActivityRequest) String() string {
 func (*ActivityRequest) ProtoMessage() {}
 
 func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[130]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8595,7 +8895,7 @@ func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityRequest.ProtoReflect.Descriptor instead.
 func (*ActivityRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{130}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{133}
 }
 
 // Package internal/core/activity describes the fields.
@@ -8612,7 +8912,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8624,7 +8924,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[131]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8637,7 +8937,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{131}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ActivitySample) GetTotal() *ActivityCounts {
@@ -8689,7 +8989,7 @@ type LockWait struct {
 
 func (x *LockWait) Reset() {
 	*x = LockWait{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8701,7 +9001,7 @@ func (x *LockWait) String() string {
 func (*LockWait) ProtoMessage() {}
 
 func (x *LockWait) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[132]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8714,7 +9014,7 @@ func (x *LockWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWait.ProtoReflect.Descriptor instead.
 func (*LockWait) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{132}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *LockWait) GetIno() uint64 {
@@ -8773,7 +9073,7 @@ type ActivityCounts struct {
 
 func (x *ActivityCounts) Reset() {
 	*x = ActivityCounts{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8785,7 +9085,7 @@ func (x *ActivityCounts) String() string {
 func (*ActivityCounts) ProtoMessage() {}
 
 func (x *ActivityCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[133]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8798,7 +9098,7 @@ func (x *ActivityCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityCounts.ProtoReflect.Descriptor instead.
 func (*ActivityCounts) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{133}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ActivityCounts) GetOps() uint64 {
@@ -8852,7 +9152,7 @@ type ClaimsRequest struct {
 
 func (x *ClaimsRequest) Reset() {
 	*x = ClaimsRequest{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[134]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8864,7 +9164,7 @@ func (x *ClaimsRequest) String() string {
 func (*ClaimsRequest) ProtoMessage() {}
 
 func (x *ClaimsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[134]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8877,7 +9177,7 @@ func (x *ClaimsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimsRequest.ProtoReflect.Descriptor instead.
 func (*ClaimsRequest) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{134}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ClaimsRequest) GetLost() []uint32 {
@@ -8900,7 +9200,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[135]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8912,7 +9212,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[135]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8925,7 +9225,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{135}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Claim) GetPg() uint32 {
@@ -8972,7 +9272,7 @@ type ClaimList struct {
 
 func (x *ClaimList) Reset() {
 	*x = ClaimList{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[136]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8984,7 +9284,7 @@ func (x *ClaimList) String() string {
 func (*ClaimList) ProtoMessage() {}
 
 func (x *ClaimList) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[136]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8997,7 +9297,7 @@ func (x *ClaimList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimList.ProtoReflect.Descriptor instead.
 func (*ClaimList) Descriptor() ([]byte, []int) {
-	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{136}
+	return file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ClaimList) GetClaims() []*Claim {
@@ -9017,7 +9317,7 @@ type ReadDirRequest_Block struct {
 
 func (x *ReadDirRequest_Block) Reset() {
 	*x = ReadDirRequest_Block{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[138]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9029,7 +9329,7 @@ func (x *ReadDirRequest_Block) String() string {
 func (*ReadDirRequest_Block) ProtoMessage() {}
 
 func (x *ReadDirRequest_Block) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[138]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9070,7 +9370,7 @@ type Bundle_Dir struct {
 
 func (x *Bundle_Dir) Reset() {
 	*x = Bundle_Dir{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[139]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9082,7 +9382,7 @@ func (x *Bundle_Dir) String() string {
 func (*Bundle_Dir) ProtoMessage() {}
 
 func (x *Bundle_Dir) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[139]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9130,7 +9430,7 @@ type Bundle_File struct {
 
 func (x *Bundle_File) Reset() {
 	*x = Bundle_File{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[140]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9142,7 +9442,7 @@ func (x *Bundle_File) String() string {
 func (*Bundle_File) ProtoMessage() {}
 
 func (x *Bundle_File) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[140]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9189,7 +9489,7 @@ type Bundle_Body struct {
 
 func (x *Bundle_Body) Reset() {
 	*x = Bundle_Body{}
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[141]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9201,7 +9501,7 @@ func (x *Bundle_Body) String() string {
 func (*Bundle_Body) ProtoMessage() {}
 
 func (x *Bundle_Body) ProtoReflect() protoreflect.Message {
-	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[141]
+	mi := &file_osd_osdrpc_osdv1_osd_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9434,7 +9734,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03ack\x18\x03 \x01(\x04R\x03ack\x12\x12\n" +
 	"\x04made\x18\x04 \x01(\x03R\x04made\x12\x16\n" +
-	"\x06borrow\x18\x05 \x01(\bR\x06borrow\"\xfb\x01\n" +
+	"\x06borrow\x18\x05 \x01(\bR\x06borrow\"\xa9\x02\n" +
 	"\x06Result\x12*\n" +
 	"\x04attr\x18\x01 \x01(\v2\x16.pillarbox.osd.v1.AttrR\x04attr\x12\x16\n" +
 	"\x06orphan\x18\x02 \x01(\x04R\x06orphan\x12*\n" +
@@ -9443,7 +9743,10 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x05index\x18\x05 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04over\x18\x06 \x01(\x04R\x04over\x12\x10\n" +
 	"\x03own\x18\a \x01(\bR\x03own\x12\x12\n" +
-	"\x04next\x18\b \x01(\x04R\x04next\"\xae\x01\n" +
+	"\x04next\x18\b \x01(\x04R\x04next\x12\x10\n" +
+	"\x03dir\x18\t \x01(\x04R\x03dir\x12\x1a\n" +
+	"\boccupied\x18\n" +
+	" \x01(\bR\boccupied\"\xae\x01\n" +
 	"\x10ApplyMadeRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x10\n" +
@@ -9460,8 +9763,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\aOutcome\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x123\n" +
-	"\afailure\x18\x03 \x01(\v2\x19.pillarbox.osd.v1.FailureR\afailure\"\xe7\n" +
-	"\n" +
+	"\afailure\x18\x03 \x01(\v2\x19.pillarbox.osd.v1.FailureR\afailure\"\xde\v\n" +
 	"\x06Change\x122\n" +
 	"\x06create\x18\x01 \x01(\v2\x18.pillarbox.osd.v1.CreateH\x00R\x06create\x12,\n" +
 	"\x04link\x18\x02 \x01(\v2\x16.pillarbox.osd.v1.LinkH\x00R\x04link\x122\n" +
@@ -9493,7 +9795,10 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\vempty_trash\x18\x1e \x01(\v2\x1c.pillarbox.osd.v1.EmptyTrashH\x00R\n" +
 	"emptyTrash\x12H\n" +
 	"\x0eencrypt_bodies\x18  \x01(\v2\x1f.pillarbox.osd.v1.EncryptBodiesH\x00R\rencryptBodies\x128\n" +
-	"\bpreserve\x18\x1f \x01(\v2\x1a.pillarbox.osd.v1.PreserveH\x00R\bpreserveB\b\n" +
+	"\bpreserve\x18\x1f \x01(\v2\x1a.pillarbox.osd.v1.PreserveH\x00R\bpreserve\x126\n" +
+	"\bput_file\x18( \x01(\v2\x19.pillarbox.osd.v1.PutFileH\x00R\aputFile\x12=\n" +
+	"\vremove_file\x18) \x01(\v2\x1a.pillarbox.osd.v1.FilePathH\x00R\n" +
+	"removeFileB\b\n" +
 	"\x06change\"\x98\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -9546,7 +9851,27 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x03src\x18\x03 \x01(\x04R\x03src\x12\x17\n" +
 	"\asrc_off\x18\x04 \x01(\x04R\x06srcOff\x12\x10\n" +
 	"\x03len\x18\x05 \x01(\x04R\x03len\x12\x14\n" +
-	"\x05mtime\x18\x06 \x01(\x10R\x05mtime\"K\n" +
+	"\x05mtime\x18\x06 \x01(\x10R\x05mtime\"\x1d\n" +
+	"\x05Names\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\fR\x05names\"\xf5\x01\n" +
+	"\bFilePath\x12\x10\n" +
+	"\x03top\x18\x01 \x01(\x04R\x03top\x12-\n" +
+	"\x05names\x18\x02 \x01(\v2\x17.pillarbox.osd.v1.NamesR\x05names\x12\x10\n" +
+	"\x03dir\x18\x03 \x01(\x04R\x03dir\x12\x16\n" +
+	"\x06bucket\x18\x04 \x01(\fR\x06bucket\x12/\n" +
+	"\x06absent\x18\x05 \x01(\v2\x17.pillarbox.osd.v1.NamesR\x06absent\x121\n" +
+	"\awithout\x18\x06 \x03(\v2\x17.pillarbox.osd.v1.NamesR\awithout\x12\x1a\n" +
+	"\bexisting\x18\a \x01(\rR\bexisting\"\xfc\x01\n" +
+	"\aPutFile\x12.\n" +
+	"\x04path\x18\x01 \x01(\v2\x1a.pillarbox.osd.v1.FilePathR\x04path\x12\x10\n" +
+	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
+	"\x04mode\x18\x03 \x01(\rR\x04mode\x12\x1b\n" +
+	"\tset_owner\x18\x04 \x01(\bR\bsetOwner\x12\x10\n" +
+	"\x03uid\x18\x05 \x01(\rR\x03uid\x12\x10\n" +
+	"\x03gid\x18\x06 \x01(\rR\x03gid\x12\x14\n" +
+	"\x05mtime\x18\a \x01(\x10R\x05mtime\x12,\n" +
+	"\x04body\x18\b \x03(\v2\x18.pillarbox.osd.v1.ExtentR\x04body\x12\x16\n" +
+	"\x06record\x18\t \x01(\fR\x06record\"K\n" +
 	"\bPreserve\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x17\n" +
 	"\ais_mail\x18\x02 \x01(\bR\x06isMail\x12\x14\n" +
@@ -9824,13 +10149,15 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x03msg\x18\x02 \x01(\v2\x0f.raftpb.MessageR\x03msg\"_\n" +
 	"\x04Beat\x12\x1c\n" +
 	"\theartbeat\x18\x01 \x01(\x04R\theartbeat\x129\n" +
-	"\tresponses\x18\x02 \x01(\v2\x1b.pillarbox.osd.v1.RaftBatchR\tresponses\"\x85\x01\n" +
+	"\tresponses\x18\x02 \x01(\v2\x1b.pillarbox.osd.v1.RaftBatchR\tresponses\"\x99\x01\n" +
 	"\x10ColdFilesRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\x04R\x06worker\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\rR\x04from\x12\x19\n" +
 	"\bhas_keys\x18\x04 \x01(\bR\ahasKeys\x12\x1a\n" +
-	"\bexternal\x18\x05 \x03(\rR\bexternal\"P\n" +
+	"\bexternal\x18\x05 \x03(\rR\bexternal\x12\x12\n" +
+	"\x04only\x18\n" +
+	" \x01(\bR\x04only\"P\n" +
 	"\bColdFile\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x122\n" +
 	"\aextents\x18\x02 \x03(\v2\x18.pillarbox.osd.v1.ExtentR\aextents\"\x97\x01\n" +
@@ -9980,7 +10307,7 @@ func file_osd_osdrpc_osdv1_osd_proto_rawDescGZIP() []byte {
 	return file_osd_osdrpc_osdv1_osd_proto_rawDescData
 }
 
-var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 145)
+var file_osd_osdrpc_osdv1_osd_proto_msgTypes = make([]protoimpl.MessageInfo, 148)
 var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*ScrubRequest)(nil),         // 0: pillarbox.osd.v1.ScrubRequest
 	(*Scrubbed)(nil),             // 1: pillarbox.osd.v1.Scrubbed
@@ -10038,111 +10365,114 @@ var file_osd_osdrpc_osdv1_osd_proto_goTypes = []any{
 	(*SetAttr)(nil),              // 53: pillarbox.osd.v1.SetAttr
 	(*Write)(nil),                // 54: pillarbox.osd.v1.Write
 	(*Share)(nil),                // 55: pillarbox.osd.v1.Share
-	(*Preserve)(nil),             // 56: pillarbox.osd.v1.Preserve
-	(*MoveChunk)(nil),            // 57: pillarbox.osd.v1.MoveChunk
-	(*Pack)(nil),                 // 58: pillarbox.osd.v1.Pack
-	(*PackMove)(nil),             // 59: pillarbox.osd.v1.PackMove
-	(*SetXattr)(nil),             // 60: pillarbox.osd.v1.SetXattr
-	(*RemoveXattr)(nil),          // 61: pillarbox.osd.v1.RemoveXattr
-	(*Purge)(nil),                // 62: pillarbox.osd.v1.Purge
-	(*ReserveVolume)(nil),        // 63: pillarbox.osd.v1.ReserveVolume
-	(*InitVolume)(nil),           // 64: pillarbox.osd.v1.InitVolume
-	(*AttachVolume)(nil),         // 65: pillarbox.osd.v1.AttachVolume
-	(*SealVolume)(nil),           // 66: pillarbox.osd.v1.SealVolume
-	(*DropVolume)(nil),           // 67: pillarbox.osd.v1.DropVolume
-	(*PendVolume)(nil),           // 68: pillarbox.osd.v1.PendVolume
-	(*Reparent)(nil),             // 69: pillarbox.osd.v1.Reparent
-	(*FreeChunks)(nil),           // 70: pillarbox.osd.v1.FreeChunks
-	(*TrashID)(nil),              // 71: pillarbox.osd.v1.TrashID
-	(*EmptyTrash)(nil),           // 72: pillarbox.osd.v1.EmptyTrash
-	(*TrashRequest)(nil),         // 73: pillarbox.osd.v1.TrashRequest
-	(*TrashEntry)(nil),           // 74: pillarbox.osd.v1.TrashEntry
-	(*TrashResponse)(nil),        // 75: pillarbox.osd.v1.TrashResponse
-	(*HoldRequest)(nil),          // 76: pillarbox.osd.v1.HoldRequest
-	(*ResumeRequest)(nil),        // 77: pillarbox.osd.v1.ResumeRequest
-	(*ResumeResponse)(nil),       // 78: pillarbox.osd.v1.ResumeResponse
-	(*ResultsRequest)(nil),       // 79: pillarbox.osd.v1.ResultsRequest
-	(*ResultsResponse)(nil),      // 80: pillarbox.osd.v1.ResultsResponse
-	(*ForgetRequest)(nil),        // 81: pillarbox.osd.v1.ForgetRequest
-	(*ReleaseRequest)(nil),       // 82: pillarbox.osd.v1.ReleaseRequest
-	(*AcquireRequest)(nil),       // 83: pillarbox.osd.v1.AcquireRequest
-	(*Grant)(nil),                // 84: pillarbox.osd.v1.Grant
-	(*HeldLock)(nil),             // 85: pillarbox.osd.v1.HeldLock
-	(*FileLock)(nil),             // 86: pillarbox.osd.v1.FileLock
-	(*LockRequest)(nil),          // 87: pillarbox.osd.v1.LockRequest
-	(*WaitsRequest)(nil),         // 88: pillarbox.osd.v1.WaitsRequest
-	(*WaitsResponse)(nil),        // 89: pillarbox.osd.v1.WaitsResponse
-	(*Waiting)(nil),              // 90: pillarbox.osd.v1.Waiting
-	(*LockOwner)(nil),            // 91: pillarbox.osd.v1.LockOwner
-	(*LockAnswer)(nil),           // 92: pillarbox.osd.v1.LockAnswer
-	(*HoldResponse)(nil),         // 93: pillarbox.osd.v1.HoldResponse
-	(*FromWatcher)(nil),          // 94: pillarbox.osd.v1.FromWatcher
-	(*Ack)(nil),                  // 95: pillarbox.osd.v1.Ack
-	(*ToWatcher)(nil),            // 96: pillarbox.osd.v1.ToWatcher
-	(*Push)(nil),                 // 97: pillarbox.osd.v1.Push
-	(*Event)(nil),                // 98: pillarbox.osd.v1.Event
-	(*ChunkList)(nil),            // 99: pillarbox.osd.v1.ChunkList
-	(*WantedChunksRequest)(nil),  // 100: pillarbox.osd.v1.WantedChunksRequest
-	(*Shards)(nil),               // 101: pillarbox.osd.v1.Shards
-	(*Answers)(nil),              // 102: pillarbox.osd.v1.Answers
-	(*FetchChunkResponse)(nil),   // 103: pillarbox.osd.v1.FetchChunkResponse
-	(*MembersResponse)(nil),      // 104: pillarbox.osd.v1.MembersResponse
-	(*DigestRequest)(nil),        // 105: pillarbox.osd.v1.DigestRequest
-	(*DigestResponse)(nil),       // 106: pillarbox.osd.v1.DigestResponse
-	(*KeySum)(nil),               // 107: pillarbox.osd.v1.KeySum
-	(*ReplaceRequest)(nil),       // 108: pillarbox.osd.v1.ReplaceRequest
-	(*GroupPiece)(nil),           // 109: pillarbox.osd.v1.GroupPiece
-	(*GroupHead)(nil),            // 110: pillarbox.osd.v1.GroupHead
-	(*SnapshotRequest)(nil),      // 111: pillarbox.osd.v1.SnapshotRequest
-	(*ItemBounds)(nil),           // 112: pillarbox.osd.v1.ItemBounds
-	(*SnapshotResponse)(nil),     // 113: pillarbox.osd.v1.SnapshotResponse
-	(*VolumeSum)(nil),            // 114: pillarbox.osd.v1.VolumeSum
-	(*ItemRange)(nil),            // 115: pillarbox.osd.v1.ItemRange
-	(*Item)(nil),                 // 116: pillarbox.osd.v1.Item
-	(*RaftBatch)(nil),            // 117: pillarbox.osd.v1.RaftBatch
-	(*RaftMessage)(nil),          // 118: pillarbox.osd.v1.RaftMessage
-	(*Beat)(nil),                 // 119: pillarbox.osd.v1.Beat
-	(*ColdFilesRequest)(nil),     // 120: pillarbox.osd.v1.ColdFilesRequest
-	(*ColdFile)(nil),             // 121: pillarbox.osd.v1.ColdFile
-	(*ColdFilesResponse)(nil),    // 122: pillarbox.osd.v1.ColdFilesResponse
-	(*PlainRequest)(nil),         // 123: pillarbox.osd.v1.PlainRequest
-	(*PlainVolume)(nil),          // 124: pillarbox.osd.v1.PlainVolume
-	(*PlainVolumesResponse)(nil), // 125: pillarbox.osd.v1.PlainVolumesResponse
-	(*PlainFilesResponse)(nil),   // 126: pillarbox.osd.v1.PlainFilesResponse
-	(*EncryptBodies)(nil),        // 127: pillarbox.osd.v1.EncryptBodies
-	(*EncryptedBody)(nil),        // 128: pillarbox.osd.v1.EncryptedBody
-	(*RelocateRequest)(nil),      // 129: pillarbox.osd.v1.RelocateRequest
-	(*ActivityRequest)(nil),      // 130: pillarbox.osd.v1.ActivityRequest
-	(*ActivitySample)(nil),       // 131: pillarbox.osd.v1.ActivitySample
-	(*LockWait)(nil),             // 132: pillarbox.osd.v1.LockWait
-	(*ActivityCounts)(nil),       // 133: pillarbox.osd.v1.ActivityCounts
-	(*ClaimsRequest)(nil),        // 134: pillarbox.osd.v1.ClaimsRequest
-	(*Claim)(nil),                // 135: pillarbox.osd.v1.Claim
-	(*ClaimList)(nil),            // 136: pillarbox.osd.v1.ClaimList
-	nil,                          // 137: pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
-	(*ReadDirRequest_Block)(nil), // 138: pillarbox.osd.v1.ReadDirRequest.Block
-	(*Bundle_Dir)(nil),           // 139: pillarbox.osd.v1.Bundle.Dir
-	(*Bundle_File)(nil),          // 140: pillarbox.osd.v1.Bundle.File
-	(*Bundle_Body)(nil),          // 141: pillarbox.osd.v1.Bundle.Body
-	nil,                          // 142: pillarbox.osd.v1.ResultsResponse.ResultsEntry
-	nil,                          // 143: pillarbox.osd.v1.ActivitySample.AccountsEntry
-	nil,                          // 144: pillarbox.osd.v1.ActivitySample.ClientsEntry
-	(*raftpb.ConfState)(nil),     // 145: raftpb.ConfState
-	(*raftpb.Message)(nil),       // 146: raftpb.Message
+	(*Names)(nil),                // 56: pillarbox.osd.v1.Names
+	(*FilePath)(nil),             // 57: pillarbox.osd.v1.FilePath
+	(*PutFile)(nil),              // 58: pillarbox.osd.v1.PutFile
+	(*Preserve)(nil),             // 59: pillarbox.osd.v1.Preserve
+	(*MoveChunk)(nil),            // 60: pillarbox.osd.v1.MoveChunk
+	(*Pack)(nil),                 // 61: pillarbox.osd.v1.Pack
+	(*PackMove)(nil),             // 62: pillarbox.osd.v1.PackMove
+	(*SetXattr)(nil),             // 63: pillarbox.osd.v1.SetXattr
+	(*RemoveXattr)(nil),          // 64: pillarbox.osd.v1.RemoveXattr
+	(*Purge)(nil),                // 65: pillarbox.osd.v1.Purge
+	(*ReserveVolume)(nil),        // 66: pillarbox.osd.v1.ReserveVolume
+	(*InitVolume)(nil),           // 67: pillarbox.osd.v1.InitVolume
+	(*AttachVolume)(nil),         // 68: pillarbox.osd.v1.AttachVolume
+	(*SealVolume)(nil),           // 69: pillarbox.osd.v1.SealVolume
+	(*DropVolume)(nil),           // 70: pillarbox.osd.v1.DropVolume
+	(*PendVolume)(nil),           // 71: pillarbox.osd.v1.PendVolume
+	(*Reparent)(nil),             // 72: pillarbox.osd.v1.Reparent
+	(*FreeChunks)(nil),           // 73: pillarbox.osd.v1.FreeChunks
+	(*TrashID)(nil),              // 74: pillarbox.osd.v1.TrashID
+	(*EmptyTrash)(nil),           // 75: pillarbox.osd.v1.EmptyTrash
+	(*TrashRequest)(nil),         // 76: pillarbox.osd.v1.TrashRequest
+	(*TrashEntry)(nil),           // 77: pillarbox.osd.v1.TrashEntry
+	(*TrashResponse)(nil),        // 78: pillarbox.osd.v1.TrashResponse
+	(*HoldRequest)(nil),          // 79: pillarbox.osd.v1.HoldRequest
+	(*ResumeRequest)(nil),        // 80: pillarbox.osd.v1.ResumeRequest
+	(*ResumeResponse)(nil),       // 81: pillarbox.osd.v1.ResumeResponse
+	(*ResultsRequest)(nil),       // 82: pillarbox.osd.v1.ResultsRequest
+	(*ResultsResponse)(nil),      // 83: pillarbox.osd.v1.ResultsResponse
+	(*ForgetRequest)(nil),        // 84: pillarbox.osd.v1.ForgetRequest
+	(*ReleaseRequest)(nil),       // 85: pillarbox.osd.v1.ReleaseRequest
+	(*AcquireRequest)(nil),       // 86: pillarbox.osd.v1.AcquireRequest
+	(*Grant)(nil),                // 87: pillarbox.osd.v1.Grant
+	(*HeldLock)(nil),             // 88: pillarbox.osd.v1.HeldLock
+	(*FileLock)(nil),             // 89: pillarbox.osd.v1.FileLock
+	(*LockRequest)(nil),          // 90: pillarbox.osd.v1.LockRequest
+	(*WaitsRequest)(nil),         // 91: pillarbox.osd.v1.WaitsRequest
+	(*WaitsResponse)(nil),        // 92: pillarbox.osd.v1.WaitsResponse
+	(*Waiting)(nil),              // 93: pillarbox.osd.v1.Waiting
+	(*LockOwner)(nil),            // 94: pillarbox.osd.v1.LockOwner
+	(*LockAnswer)(nil),           // 95: pillarbox.osd.v1.LockAnswer
+	(*HoldResponse)(nil),         // 96: pillarbox.osd.v1.HoldResponse
+	(*FromWatcher)(nil),          // 97: pillarbox.osd.v1.FromWatcher
+	(*Ack)(nil),                  // 98: pillarbox.osd.v1.Ack
+	(*ToWatcher)(nil),            // 99: pillarbox.osd.v1.ToWatcher
+	(*Push)(nil),                 // 100: pillarbox.osd.v1.Push
+	(*Event)(nil),                // 101: pillarbox.osd.v1.Event
+	(*ChunkList)(nil),            // 102: pillarbox.osd.v1.ChunkList
+	(*WantedChunksRequest)(nil),  // 103: pillarbox.osd.v1.WantedChunksRequest
+	(*Shards)(nil),               // 104: pillarbox.osd.v1.Shards
+	(*Answers)(nil),              // 105: pillarbox.osd.v1.Answers
+	(*FetchChunkResponse)(nil),   // 106: pillarbox.osd.v1.FetchChunkResponse
+	(*MembersResponse)(nil),      // 107: pillarbox.osd.v1.MembersResponse
+	(*DigestRequest)(nil),        // 108: pillarbox.osd.v1.DigestRequest
+	(*DigestResponse)(nil),       // 109: pillarbox.osd.v1.DigestResponse
+	(*KeySum)(nil),               // 110: pillarbox.osd.v1.KeySum
+	(*ReplaceRequest)(nil),       // 111: pillarbox.osd.v1.ReplaceRequest
+	(*GroupPiece)(nil),           // 112: pillarbox.osd.v1.GroupPiece
+	(*GroupHead)(nil),            // 113: pillarbox.osd.v1.GroupHead
+	(*SnapshotRequest)(nil),      // 114: pillarbox.osd.v1.SnapshotRequest
+	(*ItemBounds)(nil),           // 115: pillarbox.osd.v1.ItemBounds
+	(*SnapshotResponse)(nil),     // 116: pillarbox.osd.v1.SnapshotResponse
+	(*VolumeSum)(nil),            // 117: pillarbox.osd.v1.VolumeSum
+	(*ItemRange)(nil),            // 118: pillarbox.osd.v1.ItemRange
+	(*Item)(nil),                 // 119: pillarbox.osd.v1.Item
+	(*RaftBatch)(nil),            // 120: pillarbox.osd.v1.RaftBatch
+	(*RaftMessage)(nil),          // 121: pillarbox.osd.v1.RaftMessage
+	(*Beat)(nil),                 // 122: pillarbox.osd.v1.Beat
+	(*ColdFilesRequest)(nil),     // 123: pillarbox.osd.v1.ColdFilesRequest
+	(*ColdFile)(nil),             // 124: pillarbox.osd.v1.ColdFile
+	(*ColdFilesResponse)(nil),    // 125: pillarbox.osd.v1.ColdFilesResponse
+	(*PlainRequest)(nil),         // 126: pillarbox.osd.v1.PlainRequest
+	(*PlainVolume)(nil),          // 127: pillarbox.osd.v1.PlainVolume
+	(*PlainVolumesResponse)(nil), // 128: pillarbox.osd.v1.PlainVolumesResponse
+	(*PlainFilesResponse)(nil),   // 129: pillarbox.osd.v1.PlainFilesResponse
+	(*EncryptBodies)(nil),        // 130: pillarbox.osd.v1.EncryptBodies
+	(*EncryptedBody)(nil),        // 131: pillarbox.osd.v1.EncryptedBody
+	(*RelocateRequest)(nil),      // 132: pillarbox.osd.v1.RelocateRequest
+	(*ActivityRequest)(nil),      // 133: pillarbox.osd.v1.ActivityRequest
+	(*ActivitySample)(nil),       // 134: pillarbox.osd.v1.ActivitySample
+	(*LockWait)(nil),             // 135: pillarbox.osd.v1.LockWait
+	(*ActivityCounts)(nil),       // 136: pillarbox.osd.v1.ActivityCounts
+	(*ClaimsRequest)(nil),        // 137: pillarbox.osd.v1.ClaimsRequest
+	(*Claim)(nil),                // 138: pillarbox.osd.v1.Claim
+	(*ClaimList)(nil),            // 139: pillarbox.osd.v1.ClaimList
+	nil,                          // 140: pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
+	(*ReadDirRequest_Block)(nil), // 141: pillarbox.osd.v1.ReadDirRequest.Block
+	(*Bundle_Dir)(nil),           // 142: pillarbox.osd.v1.Bundle.Dir
+	(*Bundle_File)(nil),          // 143: pillarbox.osd.v1.Bundle.File
+	(*Bundle_Body)(nil),          // 144: pillarbox.osd.v1.Bundle.Body
+	nil,                          // 145: pillarbox.osd.v1.ResultsResponse.ResultsEntry
+	nil,                          // 146: pillarbox.osd.v1.ActivitySample.AccountsEntry
+	nil,                          // 147: pillarbox.osd.v1.ActivitySample.ClientsEntry
+	(*raftpb.ConfState)(nil),     // 148: raftpb.ConfState
+	(*raftpb.Message)(nil),       // 149: raftpb.Message
 }
 var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	2,   // 0: pillarbox.osd.v1.Scrubbed.replicas:type_name -> pillarbox.osd.v1.Differing
-	137, // 1: pillarbox.osd.v1.Scrubbed.files_checked:type_name -> pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
+	140, // 1: pillarbox.osd.v1.Scrubbed.files_checked:type_name -> pillarbox.osd.v1.Scrubbed.FilesCheckedEntry
 	4,   // 2: pillarbox.osd.v1.Failure.leader:type_name -> pillarbox.osd.v1.Leader
 	22,  // 3: pillarbox.osd.v1.InodeRequest.offered:type_name -> pillarbox.osd.v1.ChunkID
 	10,  // 4: pillarbox.osd.v1.DirEntry.attr:type_name -> pillarbox.osd.v1.Attr
-	138, // 5: pillarbox.osd.v1.ReadDirRequest.offered:type_name -> pillarbox.osd.v1.ReadDirRequest.Block
+	141, // 5: pillarbox.osd.v1.ReadDirRequest.offered:type_name -> pillarbox.osd.v1.ReadDirRequest.Block
 	9,   // 6: pillarbox.osd.v1.ReadDirResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
 	9,   // 7: pillarbox.osd.v1.ReadDirRangeResponse.entries:type_name -> pillarbox.osd.v1.DirEntry
 	21,  // 8: pillarbox.osd.v1.ExtentsResponse.extents:type_name -> pillarbox.osd.v1.Extent
 	22,  // 9: pillarbox.osd.v1.Extent.chunk:type_name -> pillarbox.osd.v1.ChunkID
-	139, // 10: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
-	140, // 11: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
+	142, // 10: pillarbox.osd.v1.Bundle.dirs:type_name -> pillarbox.osd.v1.Bundle.Dir
+	143, // 11: pillarbox.osd.v1.Bundle.files:type_name -> pillarbox.osd.v1.Bundle.File
 	10,  // 12: pillarbox.osd.v1.Bundle.attr:type_name -> pillarbox.osd.v1.Attr
 	22,  // 13: pillarbox.osd.v1.ReadChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
 	22,  // 14: pillarbox.osd.v1.PutChunkRequest.id:type_name -> pillarbox.osd.v1.ChunkID
@@ -10164,200 +10494,207 @@ var file_osd_osdrpc_osdv1_osd_proto_depIdxs = []int32{
 	52,  // 30: pillarbox.osd.v1.Change.rename:type_name -> pillarbox.osd.v1.Rename
 	53,  // 31: pillarbox.osd.v1.Change.set_attr:type_name -> pillarbox.osd.v1.SetAttr
 	54,  // 32: pillarbox.osd.v1.Change.write:type_name -> pillarbox.osd.v1.Write
-	60,  // 33: pillarbox.osd.v1.Change.set_xattr:type_name -> pillarbox.osd.v1.SetXattr
-	61,  // 34: pillarbox.osd.v1.Change.remove_xattr:type_name -> pillarbox.osd.v1.RemoveXattr
-	62,  // 35: pillarbox.osd.v1.Change.purge:type_name -> pillarbox.osd.v1.Purge
-	63,  // 36: pillarbox.osd.v1.Change.reserve_volume:type_name -> pillarbox.osd.v1.ReserveVolume
-	64,  // 37: pillarbox.osd.v1.Change.init_volume:type_name -> pillarbox.osd.v1.InitVolume
-	65,  // 38: pillarbox.osd.v1.Change.attach_volume:type_name -> pillarbox.osd.v1.AttachVolume
-	66,  // 39: pillarbox.osd.v1.Change.seal_volume:type_name -> pillarbox.osd.v1.SealVolume
-	67,  // 40: pillarbox.osd.v1.Change.drop_volume:type_name -> pillarbox.osd.v1.DropVolume
-	68,  // 41: pillarbox.osd.v1.Change.pend_volume:type_name -> pillarbox.osd.v1.PendVolume
-	70,  // 42: pillarbox.osd.v1.Change.free_chunks:type_name -> pillarbox.osd.v1.FreeChunks
+	63,  // 33: pillarbox.osd.v1.Change.set_xattr:type_name -> pillarbox.osd.v1.SetXattr
+	64,  // 34: pillarbox.osd.v1.Change.remove_xattr:type_name -> pillarbox.osd.v1.RemoveXattr
+	65,  // 35: pillarbox.osd.v1.Change.purge:type_name -> pillarbox.osd.v1.Purge
+	66,  // 36: pillarbox.osd.v1.Change.reserve_volume:type_name -> pillarbox.osd.v1.ReserveVolume
+	67,  // 37: pillarbox.osd.v1.Change.init_volume:type_name -> pillarbox.osd.v1.InitVolume
+	68,  // 38: pillarbox.osd.v1.Change.attach_volume:type_name -> pillarbox.osd.v1.AttachVolume
+	69,  // 39: pillarbox.osd.v1.Change.seal_volume:type_name -> pillarbox.osd.v1.SealVolume
+	70,  // 40: pillarbox.osd.v1.Change.drop_volume:type_name -> pillarbox.osd.v1.DropVolume
+	71,  // 41: pillarbox.osd.v1.Change.pend_volume:type_name -> pillarbox.osd.v1.PendVolume
+	73,  // 42: pillarbox.osd.v1.Change.free_chunks:type_name -> pillarbox.osd.v1.FreeChunks
 	55,  // 43: pillarbox.osd.v1.Change.share:type_name -> pillarbox.osd.v1.Share
-	57,  // 44: pillarbox.osd.v1.Change.move_chunk:type_name -> pillarbox.osd.v1.MoveChunk
-	69,  // 45: pillarbox.osd.v1.Change.reparent:type_name -> pillarbox.osd.v1.Reparent
-	58,  // 46: pillarbox.osd.v1.Change.pack:type_name -> pillarbox.osd.v1.Pack
-	72,  // 47: pillarbox.osd.v1.Change.empty_trash:type_name -> pillarbox.osd.v1.EmptyTrash
-	127, // 48: pillarbox.osd.v1.Change.encrypt_bodies:type_name -> pillarbox.osd.v1.EncryptBodies
-	56,  // 49: pillarbox.osd.v1.Change.preserve:type_name -> pillarbox.osd.v1.Preserve
-	21,  // 50: pillarbox.osd.v1.Write.extents:type_name -> pillarbox.osd.v1.Extent
-	22,  // 51: pillarbox.osd.v1.MoveChunk.from:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 52: pillarbox.osd.v1.MoveChunk.to:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 53: pillarbox.osd.v1.Pack.to:type_name -> pillarbox.osd.v1.ChunkID
-	59,  // 54: pillarbox.osd.v1.Pack.moves:type_name -> pillarbox.osd.v1.PackMove
-	22,  // 55: pillarbox.osd.v1.PackMove.from:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 56: pillarbox.osd.v1.FreeChunks.chunks:type_name -> pillarbox.osd.v1.ChunkID
-	71,  // 57: pillarbox.osd.v1.EmptyTrash.entries:type_name -> pillarbox.osd.v1.TrashID
-	71,  // 58: pillarbox.osd.v1.TrashRequest.after:type_name -> pillarbox.osd.v1.TrashID
-	71,  // 59: pillarbox.osd.v1.TrashEntry.id:type_name -> pillarbox.osd.v1.TrashID
-	10,  // 60: pillarbox.osd.v1.TrashEntry.attr:type_name -> pillarbox.osd.v1.Attr
-	74,  // 61: pillarbox.osd.v1.TrashResponse.entries:type_name -> pillarbox.osd.v1.TrashEntry
-	85,  // 62: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
-	142, // 63: pillarbox.osd.v1.ResultsResponse.results:type_name -> pillarbox.osd.v1.ResultsResponse.ResultsEntry
-	86,  // 64: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
-	86,  // 65: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
-	90,  // 66: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
-	91,  // 67: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
-	91,  // 68: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
-	86,  // 69: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
-	95,  // 70: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
-	85,  // 71: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
-	97,  // 72: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
-	98,  // 73: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
-	10,  // 74: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
-	22,  // 75: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
-	22,  // 76: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
-	107, // 77: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
-	110, // 78: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
-	145, // 79: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
-	6,   // 80: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
-	112, // 81: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
-	112, // 82: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
-	99,  // 83: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
-	27,  // 84: pillarbox.osd.v1.SnapshotRequest.changed:type_name -> pillarbox.osd.v1.ChangesRequest
-	99,  // 85: pillarbox.osd.v1.SnapshotRequest.plan:type_name -> pillarbox.osd.v1.ChunkList
-	5,   // 86: pillarbox.osd.v1.SnapshotRequest.ready:type_name -> pillarbox.osd.v1.Done
-	109, // 87: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
-	115, // 88: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
-	116, // 89: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
-	114, // 90: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
-	22,  // 91: pillarbox.osd.v1.SnapshotResponse.ready:type_name -> pillarbox.osd.v1.ChunkID
-	118, // 92: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
-	146, // 93: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
-	117, // 94: pillarbox.osd.v1.Beat.responses:type_name -> pillarbox.osd.v1.RaftBatch
-	21,  // 95: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
-	121, // 96: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
-	124, // 97: pillarbox.osd.v1.PlainVolumesResponse.volumes:type_name -> pillarbox.osd.v1.PlainVolume
-	121, // 98: pillarbox.osd.v1.PlainFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
-	128, // 99: pillarbox.osd.v1.EncryptBodies.bodies:type_name -> pillarbox.osd.v1.EncryptedBody
-	21,  // 100: pillarbox.osd.v1.EncryptedBody.from:type_name -> pillarbox.osd.v1.Extent
-	21,  // 101: pillarbox.osd.v1.EncryptedBody.to:type_name -> pillarbox.osd.v1.Extent
-	42,  // 102: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
-	48,  // 103: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
-	133, // 104: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
-	143, // 105: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
-	144, // 106: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
-	132, // 107: pillarbox.osd.v1.ActivitySample.waits:type_name -> pillarbox.osd.v1.LockWait
-	135, // 108: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
-	9,   // 109: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
-	21,  // 110: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
-	141, // 111: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
-	22,  // 112: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
-	43,  // 113: pillarbox.osd.v1.ResultsResponse.ResultsEntry.value:type_name -> pillarbox.osd.v1.Result
-	133, // 114: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
-	133, // 115: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
-	8,   // 116: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
-	7,   // 117: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
-	11,  // 118: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
-	13,  // 119: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
-	7,   // 120: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
-	16,  // 121: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
-	7,   // 122: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
-	19,  // 123: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
-	7,   // 124: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
-	6,   // 125: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
-	25,  // 126: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
-	73,  // 127: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
-	26,  // 128: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
-	41,  // 129: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
-	44,  // 130: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
-	120, // 131: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
-	129, // 132: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
-	123, // 133: pillarbox.osd.v1.OSD.PlainVolumes:input_type -> pillarbox.osd.v1.PlainRequest
-	123, // 134: pillarbox.osd.v1.OSD.PlainFiles:input_type -> pillarbox.osd.v1.PlainRequest
-	6,   // 135: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
-	30,  // 136: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
-	32,  // 137: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
-	32,  // 138: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
-	33,  // 139: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
-	130, // 140: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
-	35,  // 141: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
-	7,   // 142: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
-	76,  // 143: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
-	77,  // 144: pillarbox.osd.v1.OSD.Resume:input_type -> pillarbox.osd.v1.ResumeRequest
-	79,  // 145: pillarbox.osd.v1.OSD.Results:input_type -> pillarbox.osd.v1.ResultsRequest
-	81,  // 146: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
-	82,  // 147: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
-	83,  // 148: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
-	87,  // 149: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
-	88,  // 150: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
-	27,  // 151: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
-	94,  // 152: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
-	99,  // 153: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
-	99,  // 154: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
-	22,  // 155: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
-	99,  // 156: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
-	100, // 157: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	100, // 158: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
-	6,   // 159: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
-	134, // 160: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
-	111, // 161: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	105, // 162: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
-	108, // 163: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
-	6,   // 164: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
-	39,  // 165: pillarbox.osd.v1.Peer.TrashWeight:input_type -> pillarbox.osd.v1.TrashWeightRequest
-	117, // 166: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
-	111, // 167: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
-	0,   // 168: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
-	9,   // 169: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
-	10,  // 170: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
-	12,  // 171: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
-	14,  // 172: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
-	15,  // 173: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
-	17,  // 174: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
-	18,  // 175: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
-	20,  // 176: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
-	23,  // 177: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
-	24,  // 178: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
-	29,  // 179: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
-	75,  // 180: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
-	99,  // 181: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
-	43,  // 182: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
-	46,  // 183: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
-	122, // 184: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
-	43,  // 185: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
-	125, // 186: pillarbox.osd.v1.OSD.PlainVolumes:output_type -> pillarbox.osd.v1.PlainVolumesResponse
-	126, // 187: pillarbox.osd.v1.OSD.PlainFiles:output_type -> pillarbox.osd.v1.PlainFilesResponse
-	5,   // 188: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
-	31,  // 189: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
-	5,   // 190: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
-	5,   // 191: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
-	34,  // 192: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
-	131, // 193: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
-	36,  // 194: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
-	37,  // 195: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
-	93,  // 196: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
-	78,  // 197: pillarbox.osd.v1.OSD.Resume:output_type -> pillarbox.osd.v1.ResumeResponse
-	80,  // 198: pillarbox.osd.v1.OSD.Results:output_type -> pillarbox.osd.v1.ResultsResponse
-	5,   // 199: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
-	5,   // 200: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
-	84,  // 201: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
-	92,  // 202: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
-	89,  // 203: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
-	28,  // 204: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
-	96,  // 205: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
-	102, // 206: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
-	101, // 207: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
-	103, // 208: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
-	5,   // 209: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
-	102, // 210: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
-	102, // 211: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
-	104, // 212: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
-	136, // 213: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
-	113, // 214: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	106, // 215: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
-	5,   // 216: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
-	5,   // 217: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
-	40,  // 218: pillarbox.osd.v1.Peer.TrashWeight:output_type -> pillarbox.osd.v1.TrashWeightResponse
-	119, // 219: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
-	113, // 220: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
-	1,   // 221: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
-	169, // [169:222] is the sub-list for method output_type
-	116, // [116:169] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	60,  // 44: pillarbox.osd.v1.Change.move_chunk:type_name -> pillarbox.osd.v1.MoveChunk
+	72,  // 45: pillarbox.osd.v1.Change.reparent:type_name -> pillarbox.osd.v1.Reparent
+	61,  // 46: pillarbox.osd.v1.Change.pack:type_name -> pillarbox.osd.v1.Pack
+	75,  // 47: pillarbox.osd.v1.Change.empty_trash:type_name -> pillarbox.osd.v1.EmptyTrash
+	130, // 48: pillarbox.osd.v1.Change.encrypt_bodies:type_name -> pillarbox.osd.v1.EncryptBodies
+	59,  // 49: pillarbox.osd.v1.Change.preserve:type_name -> pillarbox.osd.v1.Preserve
+	58,  // 50: pillarbox.osd.v1.Change.put_file:type_name -> pillarbox.osd.v1.PutFile
+	57,  // 51: pillarbox.osd.v1.Change.remove_file:type_name -> pillarbox.osd.v1.FilePath
+	21,  // 52: pillarbox.osd.v1.Write.extents:type_name -> pillarbox.osd.v1.Extent
+	56,  // 53: pillarbox.osd.v1.FilePath.names:type_name -> pillarbox.osd.v1.Names
+	56,  // 54: pillarbox.osd.v1.FilePath.absent:type_name -> pillarbox.osd.v1.Names
+	56,  // 55: pillarbox.osd.v1.FilePath.without:type_name -> pillarbox.osd.v1.Names
+	57,  // 56: pillarbox.osd.v1.PutFile.path:type_name -> pillarbox.osd.v1.FilePath
+	21,  // 57: pillarbox.osd.v1.PutFile.body:type_name -> pillarbox.osd.v1.Extent
+	22,  // 58: pillarbox.osd.v1.MoveChunk.from:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 59: pillarbox.osd.v1.MoveChunk.to:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 60: pillarbox.osd.v1.Pack.to:type_name -> pillarbox.osd.v1.ChunkID
+	62,  // 61: pillarbox.osd.v1.Pack.moves:type_name -> pillarbox.osd.v1.PackMove
+	22,  // 62: pillarbox.osd.v1.PackMove.from:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 63: pillarbox.osd.v1.FreeChunks.chunks:type_name -> pillarbox.osd.v1.ChunkID
+	74,  // 64: pillarbox.osd.v1.EmptyTrash.entries:type_name -> pillarbox.osd.v1.TrashID
+	74,  // 65: pillarbox.osd.v1.TrashRequest.after:type_name -> pillarbox.osd.v1.TrashID
+	74,  // 66: pillarbox.osd.v1.TrashEntry.id:type_name -> pillarbox.osd.v1.TrashID
+	10,  // 67: pillarbox.osd.v1.TrashEntry.attr:type_name -> pillarbox.osd.v1.Attr
+	77,  // 68: pillarbox.osd.v1.TrashResponse.entries:type_name -> pillarbox.osd.v1.TrashEntry
+	88,  // 69: pillarbox.osd.v1.HoldRequest.locks:type_name -> pillarbox.osd.v1.HeldLock
+	145, // 70: pillarbox.osd.v1.ResultsResponse.results:type_name -> pillarbox.osd.v1.ResultsResponse.ResultsEntry
+	89,  // 71: pillarbox.osd.v1.HeldLock.lock:type_name -> pillarbox.osd.v1.FileLock
+	89,  // 72: pillarbox.osd.v1.LockRequest.lock:type_name -> pillarbox.osd.v1.FileLock
+	93,  // 73: pillarbox.osd.v1.WaitsResponse.waiting:type_name -> pillarbox.osd.v1.Waiting
+	94,  // 74: pillarbox.osd.v1.Waiting.owner:type_name -> pillarbox.osd.v1.LockOwner
+	94,  // 75: pillarbox.osd.v1.Waiting.blockers:type_name -> pillarbox.osd.v1.LockOwner
+	89,  // 76: pillarbox.osd.v1.LockAnswer.holder:type_name -> pillarbox.osd.v1.FileLock
+	98,  // 77: pillarbox.osd.v1.FromWatcher.ack:type_name -> pillarbox.osd.v1.Ack
+	88,  // 78: pillarbox.osd.v1.Ack.locks:type_name -> pillarbox.osd.v1.HeldLock
+	100, // 79: pillarbox.osd.v1.ToWatcher.push:type_name -> pillarbox.osd.v1.Push
+	101, // 80: pillarbox.osd.v1.Push.events:type_name -> pillarbox.osd.v1.Event
+	10,  // 81: pillarbox.osd.v1.Push.attrs:type_name -> pillarbox.osd.v1.Attr
+	22,  // 82: pillarbox.osd.v1.ChunkList.ids:type_name -> pillarbox.osd.v1.ChunkID
+	22,  // 83: pillarbox.osd.v1.WantedChunksRequest.ids:type_name -> pillarbox.osd.v1.ChunkID
+	110, // 84: pillarbox.osd.v1.DigestResponse.keys:type_name -> pillarbox.osd.v1.KeySum
+	113, // 85: pillarbox.osd.v1.GroupPiece.head:type_name -> pillarbox.osd.v1.GroupHead
+	148, // 86: pillarbox.osd.v1.GroupHead.members:type_name -> raftpb.ConfState
+	6,   // 87: pillarbox.osd.v1.SnapshotRequest.open:type_name -> pillarbox.osd.v1.GroupRequest
+	115, // 88: pillarbox.osd.v1.SnapshotRequest.ranges:type_name -> pillarbox.osd.v1.ItemBounds
+	115, // 89: pillarbox.osd.v1.SnapshotRequest.items:type_name -> pillarbox.osd.v1.ItemBounds
+	102, // 90: pillarbox.osd.v1.SnapshotRequest.bodies:type_name -> pillarbox.osd.v1.ChunkList
+	27,  // 91: pillarbox.osd.v1.SnapshotRequest.changed:type_name -> pillarbox.osd.v1.ChangesRequest
+	102, // 92: pillarbox.osd.v1.SnapshotRequest.plan:type_name -> pillarbox.osd.v1.ChunkList
+	5,   // 93: pillarbox.osd.v1.SnapshotRequest.ready:type_name -> pillarbox.osd.v1.Done
+	112, // 94: pillarbox.osd.v1.SnapshotResponse.head:type_name -> pillarbox.osd.v1.GroupPiece
+	118, // 95: pillarbox.osd.v1.SnapshotResponse.ranges:type_name -> pillarbox.osd.v1.ItemRange
+	119, // 96: pillarbox.osd.v1.SnapshotResponse.items:type_name -> pillarbox.osd.v1.Item
+	117, // 97: pillarbox.osd.v1.SnapshotResponse.sums:type_name -> pillarbox.osd.v1.VolumeSum
+	22,  // 98: pillarbox.osd.v1.SnapshotResponse.ready:type_name -> pillarbox.osd.v1.ChunkID
+	121, // 99: pillarbox.osd.v1.RaftBatch.messages:type_name -> pillarbox.osd.v1.RaftMessage
+	149, // 100: pillarbox.osd.v1.RaftMessage.msg:type_name -> raftpb.Message
+	120, // 101: pillarbox.osd.v1.Beat.responses:type_name -> pillarbox.osd.v1.RaftBatch
+	21,  // 102: pillarbox.osd.v1.ColdFile.extents:type_name -> pillarbox.osd.v1.Extent
+	124, // 103: pillarbox.osd.v1.ColdFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
+	127, // 104: pillarbox.osd.v1.PlainVolumesResponse.volumes:type_name -> pillarbox.osd.v1.PlainVolume
+	124, // 105: pillarbox.osd.v1.PlainFilesResponse.files:type_name -> pillarbox.osd.v1.ColdFile
+	131, // 106: pillarbox.osd.v1.EncryptBodies.bodies:type_name -> pillarbox.osd.v1.EncryptedBody
+	21,  // 107: pillarbox.osd.v1.EncryptedBody.from:type_name -> pillarbox.osd.v1.Extent
+	21,  // 108: pillarbox.osd.v1.EncryptedBody.to:type_name -> pillarbox.osd.v1.Extent
+	42,  // 109: pillarbox.osd.v1.RelocateRequest.request:type_name -> pillarbox.osd.v1.Request
+	48,  // 110: pillarbox.osd.v1.RelocateRequest.change:type_name -> pillarbox.osd.v1.Change
+	136, // 111: pillarbox.osd.v1.ActivitySample.total:type_name -> pillarbox.osd.v1.ActivityCounts
+	146, // 112: pillarbox.osd.v1.ActivitySample.accounts:type_name -> pillarbox.osd.v1.ActivitySample.AccountsEntry
+	147, // 113: pillarbox.osd.v1.ActivitySample.clients:type_name -> pillarbox.osd.v1.ActivitySample.ClientsEntry
+	135, // 114: pillarbox.osd.v1.ActivitySample.waits:type_name -> pillarbox.osd.v1.LockWait
+	138, // 115: pillarbox.osd.v1.ClaimList.claims:type_name -> pillarbox.osd.v1.Claim
+	9,   // 116: pillarbox.osd.v1.Bundle.Dir.entries:type_name -> pillarbox.osd.v1.DirEntry
+	21,  // 117: pillarbox.osd.v1.Bundle.File.extents:type_name -> pillarbox.osd.v1.Extent
+	144, // 118: pillarbox.osd.v1.Bundle.File.bodies:type_name -> pillarbox.osd.v1.Bundle.Body
+	22,  // 119: pillarbox.osd.v1.Bundle.Body.id:type_name -> pillarbox.osd.v1.ChunkID
+	43,  // 120: pillarbox.osd.v1.ResultsResponse.ResultsEntry.value:type_name -> pillarbox.osd.v1.Result
+	136, // 121: pillarbox.osd.v1.ActivitySample.AccountsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	136, // 122: pillarbox.osd.v1.ActivitySample.ClientsEntry.value:type_name -> pillarbox.osd.v1.ActivityCounts
+	8,   // 123: pillarbox.osd.v1.OSD.Lookup:input_type -> pillarbox.osd.v1.LookupRequest
+	7,   // 124: pillarbox.osd.v1.OSD.GetAttr:input_type -> pillarbox.osd.v1.InodeRequest
+	11,  // 125: pillarbox.osd.v1.OSD.ReadDir:input_type -> pillarbox.osd.v1.ReadDirRequest
+	13,  // 126: pillarbox.osd.v1.OSD.ReadDirRange:input_type -> pillarbox.osd.v1.ReadDirRangeRequest
+	7,   // 127: pillarbox.osd.v1.OSD.Readlink:input_type -> pillarbox.osd.v1.InodeRequest
+	16,  // 128: pillarbox.osd.v1.OSD.GetXattr:input_type -> pillarbox.osd.v1.GetXattrRequest
+	7,   // 129: pillarbox.osd.v1.OSD.ListXattr:input_type -> pillarbox.osd.v1.InodeRequest
+	19,  // 130: pillarbox.osd.v1.OSD.Extents:input_type -> pillarbox.osd.v1.ExtentsRequest
+	7,   // 131: pillarbox.osd.v1.OSD.Prefetch:input_type -> pillarbox.osd.v1.InodeRequest
+	6,   // 132: pillarbox.osd.v1.OSD.Pending:input_type -> pillarbox.osd.v1.GroupRequest
+	25,  // 133: pillarbox.osd.v1.OSD.Orphans:input_type -> pillarbox.osd.v1.OrphansRequest
+	76,  // 134: pillarbox.osd.v1.OSD.Trash:input_type -> pillarbox.osd.v1.TrashRequest
+	26,  // 135: pillarbox.osd.v1.OSD.Freed:input_type -> pillarbox.osd.v1.FreedRequest
+	41,  // 136: pillarbox.osd.v1.OSD.Apply:input_type -> pillarbox.osd.v1.ApplyRequest
+	44,  // 137: pillarbox.osd.v1.OSD.ApplyMade:input_type -> pillarbox.osd.v1.ApplyMadeRequest
+	123, // 138: pillarbox.osd.v1.OSD.ColdFiles:input_type -> pillarbox.osd.v1.ColdFilesRequest
+	132, // 139: pillarbox.osd.v1.OSD.Relocate:input_type -> pillarbox.osd.v1.RelocateRequest
+	126, // 140: pillarbox.osd.v1.OSD.PlainVolumes:input_type -> pillarbox.osd.v1.PlainRequest
+	126, // 141: pillarbox.osd.v1.OSD.PlainFiles:input_type -> pillarbox.osd.v1.PlainRequest
+	6,   // 142: pillarbox.osd.v1.OSD.Sync:input_type -> pillarbox.osd.v1.GroupRequest
+	30,  // 143: pillarbox.osd.v1.OSD.ReadChunk:input_type -> pillarbox.osd.v1.ReadChunkRequest
+	32,  // 144: pillarbox.osd.v1.OSD.PutChunk:input_type -> pillarbox.osd.v1.PutChunkRequest
+	32,  // 145: pillarbox.osd.v1.OSD.PutBlocks:input_type -> pillarbox.osd.v1.PutChunkRequest
+	33,  // 146: pillarbox.osd.v1.OSD.Space:input_type -> pillarbox.osd.v1.SpaceRequest
+	133, // 147: pillarbox.osd.v1.OSD.Activity:input_type -> pillarbox.osd.v1.ActivityRequest
+	35,  // 148: pillarbox.osd.v1.OSD.Usage:input_type -> pillarbox.osd.v1.UsageRequest
+	7,   // 149: pillarbox.osd.v1.OSD.Quotas:input_type -> pillarbox.osd.v1.InodeRequest
+	79,  // 150: pillarbox.osd.v1.OSD.Hold:input_type -> pillarbox.osd.v1.HoldRequest
+	80,  // 151: pillarbox.osd.v1.OSD.Resume:input_type -> pillarbox.osd.v1.ResumeRequest
+	82,  // 152: pillarbox.osd.v1.OSD.Results:input_type -> pillarbox.osd.v1.ResultsRequest
+	84,  // 153: pillarbox.osd.v1.OSD.Forget:input_type -> pillarbox.osd.v1.ForgetRequest
+	85,  // 154: pillarbox.osd.v1.OSD.Release:input_type -> pillarbox.osd.v1.ReleaseRequest
+	86,  // 155: pillarbox.osd.v1.OSD.Acquire:input_type -> pillarbox.osd.v1.AcquireRequest
+	90,  // 156: pillarbox.osd.v1.OSD.Lock:input_type -> pillarbox.osd.v1.LockRequest
+	91,  // 157: pillarbox.osd.v1.OSD.Waits:input_type -> pillarbox.osd.v1.WaitsRequest
+	27,  // 158: pillarbox.osd.v1.OSD.Changes:input_type -> pillarbox.osd.v1.ChangesRequest
+	97,  // 159: pillarbox.osd.v1.OSD.Watch:input_type -> pillarbox.osd.v1.FromWatcher
+	102, // 160: pillarbox.osd.v1.Peer.HasChunks:input_type -> pillarbox.osd.v1.ChunkList
+	102, // 161: pillarbox.osd.v1.Peer.HeldShards:input_type -> pillarbox.osd.v1.ChunkList
+	22,  // 162: pillarbox.osd.v1.Peer.FetchChunk:input_type -> pillarbox.osd.v1.ChunkID
+	102, // 163: pillarbox.osd.v1.Peer.DropChunks:input_type -> pillarbox.osd.v1.ChunkList
+	103, // 164: pillarbox.osd.v1.Peer.WantedChunks:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	103, // 165: pillarbox.osd.v1.Peer.Leftovers:input_type -> pillarbox.osd.v1.WantedChunksRequest
+	6,   // 166: pillarbox.osd.v1.Peer.Members:input_type -> pillarbox.osd.v1.GroupRequest
+	137, // 167: pillarbox.osd.v1.Peer.Claims:input_type -> pillarbox.osd.v1.ClaimsRequest
+	114, // 168: pillarbox.osd.v1.Peer.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	108, // 169: pillarbox.osd.v1.Peer.Digest:input_type -> pillarbox.osd.v1.DigestRequest
+	111, // 170: pillarbox.osd.v1.Peer.Replace:input_type -> pillarbox.osd.v1.ReplaceRequest
+	6,   // 171: pillarbox.osd.v1.Peer.Advance:input_type -> pillarbox.osd.v1.GroupRequest
+	39,  // 172: pillarbox.osd.v1.Peer.TrashWeight:input_type -> pillarbox.osd.v1.TrashWeightRequest
+	120, // 173: pillarbox.osd.v1.Peer.Raft:input_type -> pillarbox.osd.v1.RaftBatch
+	114, // 174: pillarbox.osd.v1.Follower.Snapshot:input_type -> pillarbox.osd.v1.SnapshotRequest
+	0,   // 175: pillarbox.osd.v1.Admin.Scrub:input_type -> pillarbox.osd.v1.ScrubRequest
+	9,   // 176: pillarbox.osd.v1.OSD.Lookup:output_type -> pillarbox.osd.v1.DirEntry
+	10,  // 177: pillarbox.osd.v1.OSD.GetAttr:output_type -> pillarbox.osd.v1.Attr
+	12,  // 178: pillarbox.osd.v1.OSD.ReadDir:output_type -> pillarbox.osd.v1.ReadDirResponse
+	14,  // 179: pillarbox.osd.v1.OSD.ReadDirRange:output_type -> pillarbox.osd.v1.ReadDirRangeResponse
+	15,  // 180: pillarbox.osd.v1.OSD.Readlink:output_type -> pillarbox.osd.v1.ReadlinkResponse
+	17,  // 181: pillarbox.osd.v1.OSD.GetXattr:output_type -> pillarbox.osd.v1.GetXattrResponse
+	18,  // 182: pillarbox.osd.v1.OSD.ListXattr:output_type -> pillarbox.osd.v1.ListXattrResponse
+	20,  // 183: pillarbox.osd.v1.OSD.Extents:output_type -> pillarbox.osd.v1.ExtentsResponse
+	23,  // 184: pillarbox.osd.v1.OSD.Prefetch:output_type -> pillarbox.osd.v1.Bundle
+	24,  // 185: pillarbox.osd.v1.OSD.Pending:output_type -> pillarbox.osd.v1.PendingResponse
+	29,  // 186: pillarbox.osd.v1.OSD.Orphans:output_type -> pillarbox.osd.v1.OrphansResponse
+	78,  // 187: pillarbox.osd.v1.OSD.Trash:output_type -> pillarbox.osd.v1.TrashResponse
+	102, // 188: pillarbox.osd.v1.OSD.Freed:output_type -> pillarbox.osd.v1.ChunkList
+	43,  // 189: pillarbox.osd.v1.OSD.Apply:output_type -> pillarbox.osd.v1.Result
+	46,  // 190: pillarbox.osd.v1.OSD.ApplyMade:output_type -> pillarbox.osd.v1.Outcomes
+	125, // 191: pillarbox.osd.v1.OSD.ColdFiles:output_type -> pillarbox.osd.v1.ColdFilesResponse
+	43,  // 192: pillarbox.osd.v1.OSD.Relocate:output_type -> pillarbox.osd.v1.Result
+	128, // 193: pillarbox.osd.v1.OSD.PlainVolumes:output_type -> pillarbox.osd.v1.PlainVolumesResponse
+	129, // 194: pillarbox.osd.v1.OSD.PlainFiles:output_type -> pillarbox.osd.v1.PlainFilesResponse
+	5,   // 195: pillarbox.osd.v1.OSD.Sync:output_type -> pillarbox.osd.v1.Done
+	31,  // 196: pillarbox.osd.v1.OSD.ReadChunk:output_type -> pillarbox.osd.v1.ReadChunkResponse
+	5,   // 197: pillarbox.osd.v1.OSD.PutChunk:output_type -> pillarbox.osd.v1.Done
+	5,   // 198: pillarbox.osd.v1.OSD.PutBlocks:output_type -> pillarbox.osd.v1.Done
+	34,  // 199: pillarbox.osd.v1.OSD.Space:output_type -> pillarbox.osd.v1.SpaceResponse
+	134, // 200: pillarbox.osd.v1.OSD.Activity:output_type -> pillarbox.osd.v1.ActivitySample
+	36,  // 201: pillarbox.osd.v1.OSD.Usage:output_type -> pillarbox.osd.v1.UsageResponse
+	37,  // 202: pillarbox.osd.v1.OSD.Quotas:output_type -> pillarbox.osd.v1.QuotasResponse
+	96,  // 203: pillarbox.osd.v1.OSD.Hold:output_type -> pillarbox.osd.v1.HoldResponse
+	81,  // 204: pillarbox.osd.v1.OSD.Resume:output_type -> pillarbox.osd.v1.ResumeResponse
+	83,  // 205: pillarbox.osd.v1.OSD.Results:output_type -> pillarbox.osd.v1.ResultsResponse
+	5,   // 206: pillarbox.osd.v1.OSD.Forget:output_type -> pillarbox.osd.v1.Done
+	5,   // 207: pillarbox.osd.v1.OSD.Release:output_type -> pillarbox.osd.v1.Done
+	87,  // 208: pillarbox.osd.v1.OSD.Acquire:output_type -> pillarbox.osd.v1.Grant
+	95,  // 209: pillarbox.osd.v1.OSD.Lock:output_type -> pillarbox.osd.v1.LockAnswer
+	92,  // 210: pillarbox.osd.v1.OSD.Waits:output_type -> pillarbox.osd.v1.WaitsResponse
+	28,  // 211: pillarbox.osd.v1.OSD.Changes:output_type -> pillarbox.osd.v1.ChangesResponse
+	99,  // 212: pillarbox.osd.v1.OSD.Watch:output_type -> pillarbox.osd.v1.ToWatcher
+	105, // 213: pillarbox.osd.v1.Peer.HasChunks:output_type -> pillarbox.osd.v1.Answers
+	104, // 214: pillarbox.osd.v1.Peer.HeldShards:output_type -> pillarbox.osd.v1.Shards
+	106, // 215: pillarbox.osd.v1.Peer.FetchChunk:output_type -> pillarbox.osd.v1.FetchChunkResponse
+	5,   // 216: pillarbox.osd.v1.Peer.DropChunks:output_type -> pillarbox.osd.v1.Done
+	105, // 217: pillarbox.osd.v1.Peer.WantedChunks:output_type -> pillarbox.osd.v1.Answers
+	105, // 218: pillarbox.osd.v1.Peer.Leftovers:output_type -> pillarbox.osd.v1.Answers
+	107, // 219: pillarbox.osd.v1.Peer.Members:output_type -> pillarbox.osd.v1.MembersResponse
+	139, // 220: pillarbox.osd.v1.Peer.Claims:output_type -> pillarbox.osd.v1.ClaimList
+	116, // 221: pillarbox.osd.v1.Peer.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	109, // 222: pillarbox.osd.v1.Peer.Digest:output_type -> pillarbox.osd.v1.DigestResponse
+	5,   // 223: pillarbox.osd.v1.Peer.Replace:output_type -> pillarbox.osd.v1.Done
+	5,   // 224: pillarbox.osd.v1.Peer.Advance:output_type -> pillarbox.osd.v1.Done
+	40,  // 225: pillarbox.osd.v1.Peer.TrashWeight:output_type -> pillarbox.osd.v1.TrashWeightResponse
+	122, // 226: pillarbox.osd.v1.Peer.Raft:output_type -> pillarbox.osd.v1.Beat
+	116, // 227: pillarbox.osd.v1.Follower.Snapshot:output_type -> pillarbox.osd.v1.SnapshotResponse
+	1,   // 228: pillarbox.osd.v1.Admin.Scrub:output_type -> pillarbox.osd.v1.Scrubbed
+	176, // [176:229] is the sub-list for method output_type
+	123, // [123:176] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_osd_osdrpc_osdv1_osd_proto_init() }
@@ -10389,8 +10726,10 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 		(*Change_EmptyTrash)(nil),
 		(*Change_EncryptBodies)(nil),
 		(*Change_Preserve)(nil),
+		(*Change_PutFile)(nil),
+		(*Change_RemoveFile)(nil),
 	}
-	file_osd_osdrpc_osdv1_osd_proto_msgTypes[111].OneofWrappers = []any{
+	file_osd_osdrpc_osdv1_osd_proto_msgTypes[114].OneofWrappers = []any{
 		(*SnapshotRequest_Open)(nil),
 		(*SnapshotRequest_Ranges)(nil),
 		(*SnapshotRequest_Items)(nil),
@@ -10406,7 +10745,7 @@ func file_osd_osdrpc_osdv1_osd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_osd_osdrpc_osdv1_osd_proto_rawDesc), len(file_osd_osdrpc_osdv1_osd_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   145,
+			NumMessages:   148,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

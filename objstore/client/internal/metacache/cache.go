@@ -53,6 +53,7 @@ type volumeCache struct {
 	listings map[objstore.Ino]Listing
 	nameSets map[objstore.Ino]*NameSet
 	order    order
+	bucket   bucketRecord
 
 	prefetched map[objstore.Ino]struct{} // directories; see StartPrefetch
 	key        []byte                    // wrapped; nil if unknown

@@ -18,6 +18,18 @@ func (c *Cache) EndChange(t Ticket, stream *lease.Stream, ch objstore.Change, r 
 		c.drop(t.vol)
 		return
 	}
+	if file, ok := ch.(objstore.FileChange); ok {
+		switch {
+		case err != nil && !routing.Undecided(err): // nothing has changed
+			t.vc.gen++
+			return
+		case err != nil || r.Dir == 0: // any directory may have changed
+			c.drop(t.vol)
+			return
+		}
+		delete(t.vc.spans, r.Attr.Ino)
+		ch = file.Effect(r)
+	}
 	if _, link := ch.(objstore.Link); link && err == nil {
 		c.reconcileSize(&r.Attr)
 	}
@@ -51,7 +63,7 @@ func (c *Cache) EndChange(t Ticket, stream *lease.Stream, ch objstore.Change, r 
 	case objstore.Create, objstore.Link, objstore.Remove, objstore.Rename, objstore.SetAttr, objstore.Write,
 		objstore.Share, objstore.MoveChunk, objstore.Pack, objstore.SetXattr, objstore.RemoveXattr,
 		objstore.ReserveVolume, objstore.AttachVolume, objstore.PendVolume, objstore.Reparent, objstore.FreeChunks,
-		objstore.EmptyTrash, objstore.Purge, objstore.Preserve, objstore.EncryptBodies:
+		objstore.EmptyTrash, objstore.Purge, objstore.Preserve, objstore.EncryptBodies, objstore.PutFile, objstore.RemoveFile:
 		// The events of these cover everything that they make stale.
 	}
 	if known {

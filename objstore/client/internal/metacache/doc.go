@@ -18,7 +18,7 @@
 // current generation before a request, and passes it in with the response:
 //
 //	Before the request  With the response
-//	BeginRead           StoreLookup, StoreAttr, StoreListing, StoreBundle
+//	BeginRead           StoreLookup, StoreAttr, StoreListing, StoreBundle, StoreXattr
 //	BeginChange         EndChange
 //	BeginLoad           EndLoad
 //	BeginNameSet        EndNameSet

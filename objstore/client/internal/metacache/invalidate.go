@@ -75,6 +75,7 @@ func (c *Cache) invalidateEvents(vc *volumeCache, events []objstore.Event, index
 		c.forgetAttr(vc, e.Ino, index)
 		if e.Ino.IsVolumeRoot() {
 			vc.key = nil
+			vc.bucket.invalidate()
 		}
 		switch e.Kind {
 		case objstore.Modified, objstore.Touched, objstore.Purged:

@@ -35,7 +35,7 @@ func (c *Cache) BeginLoad(ino objstore.Ino) *ExtentLoad {
 	defer c.mu.Unlock()
 	c.evict()
 	vc := c.volume(ino.Volume())
-	l := &ExtentLoad{ticket: Ticket{ino.Volume(), vc, vc.gen}, ino: ino, trackedSteps: vc.trackedSteps, done: make(chan struct{})}
+	l := &ExtentLoad{ticket: Ticket{vol: ino.Volume(), vc: vc, gen: vc.gen}, ino: ino, trackedSteps: vc.trackedSteps, done: make(chan struct{})}
 	if c.loads[ino] == nil {
 		c.loads[ino] = l
 	}

@@ -10,6 +10,8 @@ type Ticket struct {
 	vol objstore.VolumeID
 	vc  *volumeCache
 	gen uint64
+
+	bucketGen uint64
 }
 
 // BeginRead returns the ticket for a request that reads from a volume.
@@ -21,7 +23,7 @@ func (c *Cache) BeginRead(v objstore.VolumeID) Ticket {
 	defer c.mu.Unlock()
 	c.evict()
 	vc := c.volume(v)
-	return Ticket{v, vc, vc.gen}
+	return Ticket{v, vc, vc.gen, vc.bucket.gen}
 }
 
 // BeginChange returns the ticket for a change that the client sends to the leader. It outdates
@@ -34,7 +36,7 @@ func (c *Cache) BeginChange(v objstore.VolumeID) Ticket {
 	defer c.mu.Unlock()
 	vc := c.volume(v)
 	vc.gen++
-	return Ticket{v, vc, vc.gen}
+	return Ticket{v, vc, vc.gen, vc.bucket.gen}
 }
 
 // isCurrent reports whether the volume is unchanged since a ticket was taken, and the response

@@ -63,7 +63,8 @@ func affectsData(ch objstore.Change) bool {
 		return false
 	case objstore.Create, objstore.SetAttr, objstore.Write, objstore.Share, objstore.MoveChunk, objstore.Pack, objstore.SetXattr,
 		objstore.RemoveXattr, objstore.Purge, objstore.ReserveVolume, objstore.InitVolume, objstore.AttachVolume, objstore.SealVolume,
-		objstore.DropVolume, objstore.PendVolume, objstore.Reparent, objstore.FreeChunks, objstore.EmptyTrash, objstore.Preserve, objstore.EncryptBodies:
+		objstore.DropVolume, objstore.PendVolume, objstore.Reparent, objstore.FreeChunks, objstore.EmptyTrash, objstore.Preserve, objstore.EncryptBodies,
+		objstore.PutFile, objstore.RemoveFile:
 	}
 	return true
 }

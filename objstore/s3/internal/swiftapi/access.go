@@ -63,7 +63,11 @@ func (s *request) startUpload(to location, source *swift.Path) (*objects.Writer,
 		h.Facts.Header.Set("X-Amz-Copy-Source", source.Escaped())
 		h.Facts.Header.Set("X-Amz-Metadata-Directive", "REPLACE")
 	}
-	w, err := h.StartWrite(to.Object, nil)
+	start := h.StartWrite
+	if source == nil && !s.query.Has("multipart-manifest") && s.r.Header.Get(manifestHeader) == "" {
+		start = h.StartPut
+	}
+	w, err := start(to.Object, nil)
 	if err != nil || !s.isOwn(to.account) || h.IsOwner() || h.Right == objects.RightWrite {
 		return w, err
 	}
@@ -77,7 +81,7 @@ func (s *request) startUpload(to location, source *swift.Path) (*objects.Writer,
 		}
 	}
 	h.NamedOnly = true
-	if w, err = h.StartWrite(to.Object, nil); objects.HasCode(err, "AccessDenied") {
+	if w, err = start(to.Object, nil); objects.HasCode(err, "AccessDenied") {
 		return nil, foreign
 	}
 	return w, err

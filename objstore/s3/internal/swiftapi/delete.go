@@ -100,14 +100,31 @@ func (s *request) delete() error {
 	if s.query.Has("multipart-manifest") && s.Path.Object != "" {
 		return s.deleteStatic()
 	}
-	d := s.newDeletion()
-	if err := d.remove(s.Path); err != nil {
+	removed, err := s.removeOrdinary()
+	if err != nil {
 		return err
 	}
-	if err := d.sync(); err != nil {
-		return err
+	if !removed {
+		d := s.newDeletion()
+		if err := d.remove(s.Path); err != nil {
+			return err
+		}
+		if err := d.sync(); err != nil {
+			return err
+		}
 	}
 	return s.done(http.StatusNoContent)
+}
+
+func (s *request) removeOrdinary() (bool, error) {
+	if s.Path.Object == "" {
+		return false, nil
+	}
+	h, err := s.container(s.at(s.Path), false)
+	if err != nil {
+		return false, err
+	}
+	return h.RemoveOrdinary(s.Path.Object)
 }
 
 func (s *request) bulkDelete() error {
