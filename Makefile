@@ -293,9 +293,11 @@ bench: build
 lint: $(LINTER)
 	test/lint.sh $(LINTER) $(RELEASE)
 
-# Compares the S3 gateway with Ceph's, on one disk and in turns; docs/reference/performance.md has a
-# result. Takes some minutes, and sets up a Ceph of its own, which goes again.
-bench-s3: test-suites-deps
+# Compares clusters under a mail server's S3 load with MinIO and the last release, measures a large bucket, and compares
+# the gateway with Ceph's; docs/reference/performance.md has a result. Sets up those servers, which go again.
+bench-s3: test-suites-deps $(lastword $(RELEASED))
+	@test/install-s3.sh
+	go test -tags scale -count=1 -timeout 60m -v -run '^TestBench(MailLoad|BucketSize)$$' ./test/s3 $(S3)
 	@command -v radosgw >/dev/null || apt-get install -y --no-install-recommends ceph-mon ceph-osd ceph-mgr ceph-common radosgw
 	go test -tags ceph -count=1 -timeout 60m -v -run '^TestBesideCeph$$' ./test/s3
 
