@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"runtime"
 
 	"golang.org/x/sys/unix"
 
@@ -36,7 +37,7 @@ type GatewayOptions struct {
 
 // RunGateway serves a cluster over S3. On SIGINT, SIGTERM or SIGHUP it finishes active requests and returns.
 func RunGateway(ctx context.Context, opt GatewayOptions) (err error) {
-	tuning.ForGateway()
+	defer runtime.KeepAlive(tuning.ForGateway())
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
 	defer signal.Stop(signals)

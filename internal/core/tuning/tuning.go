@@ -30,11 +30,18 @@ func ForMount() {
 }
 
 // ForGateway collects garbage early, so that a request that streams a body
-// costs less than 64 MiB.
-func ForGateway() {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(25)
+// costs less than 64 MiB. With a small heap, the collector would then run all the time.
+// The caller therefore keeps the ballast alive: it counts as heap, but is never touched and takes no memory.
+func ForGateway() (ballast []byte) {
+	if os.Getenv("GOGC") != "" {
+		return nil
 	}
+	debug.SetGCPercent(25)
+	ballast = make([]byte, 96<<20)
+	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64-int64(len(ballast)) {
+		debug.SetMemoryLimit(limit + int64(len(ballast)))
+	}
+	return ballast
 }
 
 // ForMonitor removes the memory limit. A monitor's memory grows with its connections, and

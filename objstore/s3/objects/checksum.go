@@ -91,7 +91,11 @@ func readPiece(ctx context.Context, f File, buf []byte, off uint64) (int, error)
 
 // readFile passes a range of a file to fn, in pieces that fn must not keep.
 func readFile(ctx context.Context, f File, off, n uint64, fn func([]byte) error) error {
-	buf, release, err := budget.Buffer(ctx, int(min(n, copyBuffer)))
+	size := uint64(copyBuffer)
+	if n <= 2*copyBuffer { // a second piece would cost a second request to the OSD
+		size = n
+	}
+	buf, release, err := budget.Buffer(ctx, int(size))
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,8 @@ var ErrExhausted = errors.New("too many requests are in progress")
 // Pool is the memory that all requests share. One user can take two thirds of it, and all
 // anonymous clients a quarter. A user's only request can exceed that share.
 type Pool struct {
+	buffers [bufferSizes]sync.Pool // of *[]byte
+
 	size int
 
 	mu     sync.Mutex
@@ -95,12 +97,31 @@ func Reserve(ctx context.Context, n int) (err error) {
 // Release returns n reserved bytes.
 func Release(ctx context.Context, n int) { update(ctx, func(a *account) { a.add(-n) }) }
 
-// Buffer reserves and allocates n bytes.
+// Buffers of more than bufferStep bytes are reused, in up to bufferSizes multiples of it.
+const (
+	bufferStep  = 64 << 10
+	bufferSizes = 8
+)
+
+// Buffer reserves n bytes and returns them. They may hold the data of an earlier request.
 func Buffer(ctx context.Context, n int) (_ []byte, release func(), _ error) {
-	if err := Reserve(ctx, n); err != nil {
+	steps := (n + bufferStep - 1) / bufferStep
+	var free *sync.Pool
+	size := n
+	if steps > 1 && steps <= bufferSizes {
+		update(ctx, func(a *account) { free, size = &a.pool.buffers[steps-1], steps*bufferStep })
+	}
+	if err := Reserve(ctx, size); err != nil {
 		return nil, nil, err
 	}
-	return make([]byte, n), func() { Release(ctx, n) }, nil
+	if free == nil {
+		return make([]byte, n), func() { Release(ctx, size) }, nil
+	}
+	b, _ := free.Get().(*[]byte)
+	if b == nil {
+		b = new(make([]byte, size))
+	}
+	return (*b)[:n], func() { free.Put(b); Release(ctx, size) }, nil
 }
 
 // parseFactor is the memory that one byte of a document takes: read, parsed and quoted in the response.
