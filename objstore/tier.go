@@ -77,6 +77,7 @@ type ColdQuery struct {
 	Worker   uint64   // the session that will move them
 	From     VolumeID // the Next of the previous page, or 0
 	Only     bool     // the worker asks only whether the volume From is due for spreading
+	Spread   bool     // the worker knows that spreading takes no body out of log shipping
 	HasKeys  bool     // the worker can read encrypted volumes
 	External []int    // the external pools that the worker can reach
 	SkipHeld bool     // the worker may not move mail under a hold; the server sets this

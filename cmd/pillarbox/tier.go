@@ -27,7 +27,7 @@ func tierCommand() *cli.Command {
 			{
 				Name: "set", Usage: "move files to a pool once they have been unmodified for some time", ArgsUsage: "PATH POOL AGE | PATH off",
 				Description: "AGE is a duration such as 36h or 30d. Mounts and gateways move the files in the background. " +
-					"Only encrypted accounts move to an external pool. With off, files stay where they are." + cluster,
+					"Only encrypted accounts move to an external pool. With off, files stay where they are, also the small files of buckets and very large accounts." + cluster,
 				Flags: adminFlags(&cli.BoolFlag{Name: "yes", Usage: "confirm that log shipping covers mail in a pool on OSDs only with --ship-bodies on"}),
 				Action: func(c *cli.Context) error {
 					if c.NArg() == 2 && units.IsOff(c.Args().Get(1)) {
@@ -59,6 +59,9 @@ func listTierRules(c *cli.Context, s *admin.Store) error {
 	return show(c, rules, func(w io.Writer) error {
 		return writeRows(w, []string{"AGE", "POOL", "SET ON"}, rules, func(r admin.TierRule) []string {
 			age := units.Retention(time.Duration(r.Seconds) * time.Second)
+			if r.Default {
+				age += " (no rule)"
+			}
 			if r.SmallOnly {
 				age += " (small bodies only)"
 			}

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pillarbox/internal/core/mutable"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client"
@@ -92,21 +93,30 @@ func (w *Worker) Run(ctx context.Context) {
 	}
 }
 
+// maySpread is false unless it knows that log shipping is off, or also covers the bodies in the data pool.
+func (w *Worker) maySpread(ctx context.Context) bool {
+	if !w.Client.Map().Spreads() {
+		return false
+	}
+	_, err := w.Client.GetXattr(ctx, objstore.VolumeRoot(objstore.RootVolume), mutable.UnshippedAttr)
+	return errors.Is(err, objstore.NoAttr)
+}
+
 // spreadUploads asks about the volumes with recent uploads.
 func (w *Worker) spreadUploads(ctx context.Context) {
 	volumes, cm := w.Uploads.recent(), w.Client.Map()
-	if !cm.Spreads() {
+	if len(volumes) == 0 || !w.maySpread(ctx) {
 		return
 	}
 	w.busySince = time.Now()
 	for _, vol := range volumes {
-		w.work(ctx, cm.Group(vol), objstore.ColdQuery{From: vol, Only: true, HasKeys: w.Store.HasKeys()})
+		w.work(ctx, cm.Group(vol), objstore.ColdQuery{From: vol, Only: true, Spread: true, HasKeys: w.Store.HasKeys()})
 	}
 }
 
 // sweep asks every group for work once.
 func (w *Worker) sweep(ctx context.Context) {
-	q := objstore.ColdQuery{HasKeys: w.Store.HasKeys()}
+	q := objstore.ColdQuery{Spread: w.maySpread(ctx), HasKeys: w.Store.HasKeys()}
 	cm := w.Client.Map()
 	for i := range cm.Pools {
 		if p := &cm.Pools[i]; p.Outside != nil && w.Reaches(p) {

@@ -10,7 +10,7 @@ import (
 
 // ColdFiles implements client.OSD.
 func (c *Conn) ColdFiles(ctx context.Context, pg uint32, q objstore.ColdQuery) (objstore.ColdPage, error) {
-	req := &osdv1.ColdFilesRequest{Pg: pg, Worker: q.Worker, From: uint32(q.From), Only: q.Only, HasKeys: q.HasKeys, External: numbers[uint32](q.External)}
+	req := &osdv1.ColdFilesRequest{Pg: pg, Worker: q.Worker, From: uint32(q.From), Only: q.Only, Spread: q.Spread, HasKeys: q.HasKeys, External: numbers[uint32](q.External)}
 	m, err := c.osd().ColdFiles(ctx, req)
 	if err != nil {
 		return objstore.ColdPage{}, c.fail(ctx, err)
@@ -36,7 +36,7 @@ func (c *Conn) Relocate(ctx context.Context, pg uint32, r objstore.Request, ch o
 
 func (o *osdService) ColdFiles(ctx context.Context, m *osdv1.ColdFilesRequest) (*osdv1.ColdFilesResponse, error) {
 	var d decoder
-	q := objstore.ColdQuery{Worker: m.GetWorker(), From: d.volume(m.GetFrom()), Only: m.GetOnly(), HasKeys: m.GetHasKeys(), SkipHeld: isMailHost(ctx)}
+	q := objstore.ColdQuery{Worker: m.GetWorker(), From: d.volume(m.GetFrom()), Only: m.GetOnly(), Spread: m.GetSpread(), HasKeys: m.GetHasKeys(), SkipHeld: isMailHost(ctx)}
 	d.list("pools", len(m.GetExternal()), objstore.MaxDataPool)
 	if d.err != nil {
 		return nil, d.err

@@ -155,7 +155,7 @@ func (s *fakeStore) lists(q objstore.ColdQuery, want ...objstore.Ino) {
 	}
 }
 
-var worker = objstore.ColdQuery{Worker: 1}
+var worker = objstore.ColdQuery{Worker: 1, Spread: true}
 
 func TestSelectsColdNamedFiles(t *testing.T) {
 	s := newFakeStore(t)

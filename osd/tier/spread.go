@@ -115,11 +115,12 @@ func (r *request) preparePass(vol objstore.VolumeID, a *account) error {
 		s.nextPass = nextPass
 	}
 	pool := r.cm.SpreadPool(v.Above.After(objstore.VolumeRoot(vol), v.Domain))
-	bodies := v.Bytes >= objstore.SpreadAccountSize || v.Bucket && v.Bytes >= objstore.SpreadBatch
+	large := v.Bytes >= objstore.SpreadAccountSize || v.Bucket && v.Bytes >= objstore.SpreadBatch
+	bodies := large && r.query.Spread
 	daily := !r.now.Before(s.nextPass)
 	if idle := !bodies && !daily && s.pass == nil; idle || pool == 0 {
 		s.pass = nil
-		if !v.Bucket {
+		if !v.Bucket && !large {
 			s.notBefore = r.now.Add(objstore.MaxTierPoll)
 		}
 		return nil

@@ -34,8 +34,9 @@ func TestBucketSpreadsInBatches(t *testing.T) {
 	s.large(cold, 0)
 	s.lists(worker)
 	due = append(due, s.small(1, 1, -time.Hour)...)
-	s.lists(objstore.ColdQuery{Worker: 1, From: 1, Only: true}, due...)
-	s.lists(objstore.ColdQuery{Worker: 2}) // the first worker is still busy
+	s.lists(objstore.ColdQuery{Worker: 1}) // log shipping may omit the data pool
+	s.lists(objstore.ColdQuery{Worker: 1, From: 1, Only: true, Spread: true}, due...)
+	s.lists(objstore.ColdQuery{Worker: 2, Spread: true}) // the first worker is still busy
 	s.lists(worker, due...)                // and has failed
 	s.lists(worker)                        // a second failure delays the next attempt
 	s.clock.Advance(objstore.MaxTierPoll)
@@ -70,7 +71,7 @@ func TestSpreadingYields(t *testing.T) {
 		s := newSpreadingStore(t)
 		s.small(1, batch, 0)
 		c.arrange(s.cm)
-		q, pool := objstore.ColdQuery{Worker: 1, SkipHeld: true}, 0
+		q, pool := objstore.ColdQuery{Worker: 1, Spread: true, SkipHeld: true}, 0
 		for pool == 0 {
 			page := s.page(q)
 			if pool, q.From = page.Pool, page.Next; q.From == 0 {

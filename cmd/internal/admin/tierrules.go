@@ -18,6 +18,9 @@ type TierRule struct {
 	External bool   `json:"external,omitempty"`
 	Seconds  int64  `json:"age_seconds"` // 0: tiering is off
 
+	// Default means that no rule applies. Unlike a rule that is off, that allows spreading.
+	Default bool `json:"default,omitempty"`
+
 	SmallOnly bool `json:"small_only,omitempty"` // only bodies that are stored with the metadata move
 
 	// Unshipped means that the moved mail may leave the off-site copy of log shipping.
@@ -43,7 +46,7 @@ func (s *Store) tierRulesAt(ctx context.Context, at place) ([]TierRule, error) {
 		pool := t.Pools[r.Pool]
 		rules = append(rules, TierRule{
 			RulePlace: RulePlace{Dir: r.Dir, Path: r.Path}, Pool: pool.Name, External: pool.External, Seconds: r.Seconds, SmallOnly: r.SmallOnly,
-			Unshipped: t.Shipped && !r.Off() && !pool.External,
+			Unshipped: t.Shipped && !r.Off() && !pool.External, Default: !slices.Contains(t.Rules, r),
 		})
 	}
 	return applicable(ctx, at, rules, func(r *TierRule) *RulePlace { return &r.RulePlace })

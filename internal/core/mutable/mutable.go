@@ -13,7 +13,7 @@ import (
 )
 
 // UnshippedAttr is set on the root directory while log shipping omits the bodies in OSD pools.
-// Mutable files then follow their directory's pool, because a restore would lack them otherwise.
+// Mutable files then follow their directory's pool, and small bodies are not spread, because a restore would lack them otherwise.
 const UnshippedAttr = "pillarbox.ship.omits-bodies"
 
 // importNames are the temporary names under which package mailimport writes the files that can be large.

@@ -8254,6 +8254,7 @@ type ColdFilesRequest struct {
 	HasKeys       bool                   `protobuf:"varint,4,opt,name=has_keys,json=hasKeys,proto3" json:"has_keys,omitempty"`
 	External      []uint32               `protobuf:"varint,5,rep,packed,name=external,proto3" json:"external,omitempty"`
 	Only          bool                   `protobuf:"varint,10,opt,name=only,proto3" json:"only,omitempty"`
+	Spread        bool                   `protobuf:"varint,11,opt,name=spread,proto3" json:"spread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8326,6 +8327,13 @@ func (x *ColdFilesRequest) GetExternal() []uint32 {
 func (x *ColdFilesRequest) GetOnly() bool {
 	if x != nil {
 		return x.Only
+	}
+	return false
+}
+
+func (x *ColdFilesRequest) GetSpread() bool {
+	if x != nil {
+		return x.Spread
 	}
 	return false
 }
@@ -10149,7 +10157,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x03msg\x18\x02 \x01(\v2\x0f.raftpb.MessageR\x03msg\"_\n" +
 	"\x04Beat\x12\x1c\n" +
 	"\theartbeat\x18\x01 \x01(\x04R\theartbeat\x129\n" +
-	"\tresponses\x18\x02 \x01(\v2\x1b.pillarbox.osd.v1.RaftBatchR\tresponses\"\x99\x01\n" +
+	"\tresponses\x18\x02 \x01(\v2\x1b.pillarbox.osd.v1.RaftBatchR\tresponses\"\xb1\x01\n" +
 	"\x10ColdFilesRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\x04R\x06worker\x12\x12\n" +
@@ -10157,7 +10165,8 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\bhas_keys\x18\x04 \x01(\bR\ahasKeys\x12\x1a\n" +
 	"\bexternal\x18\x05 \x03(\rR\bexternal\x12\x12\n" +
 	"\x04only\x18\n" +
-	" \x01(\bR\x04only\"P\n" +
+	" \x01(\bR\x04only\x12\x16\n" +
+	"\x06spread\x18\v \x01(\bR\x06spread\"P\n" +
 	"\bColdFile\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x122\n" +
 	"\aextents\x18\x02 \x03(\v2\x18.pillarbox.osd.v1.ExtentR\aextents\"\x97\x01\n" +
