@@ -37,8 +37,8 @@ func TestBucketSpreadsInBatches(t *testing.T) {
 	s.lists(objstore.ColdQuery{Worker: 1}) // log shipping may omit the data pool
 	s.lists(objstore.ColdQuery{Worker: 1, From: 1, Only: true, Spread: true}, due...)
 	s.lists(objstore.ColdQuery{Worker: 2, Spread: true}) // the first worker is still busy
-	s.lists(worker, due...)                // and has failed
-	s.lists(worker)                        // a second failure delays the next attempt
+	s.lists(worker, due...)                              // and has failed
+	s.lists(worker)                                      // a second failure delays the next attempt
 	s.clock.Advance(objstore.MaxTierPoll)
 	s.packAll(due)
 	s.lists(worker)
