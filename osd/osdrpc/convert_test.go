@@ -37,7 +37,7 @@ func overWire[M proto.Message](t *testing.T, m M) M {
 // TestChangeTypes notices a new kind of change that the wire does not carry.
 func TestChangeTypes(t *testing.T) {
 	var decls []ast.Decl
-	for _, name := range []string{"change.go", "plaintext.go", "preserve.go", "trash.go"} {
+	for _, name := range []string{"change.go", "filechange.go", "plaintext.go", "preserve.go", "trash.go"} {
 		f, err := parser.ParseFile(token.NewFileSet(), "../../objstore/"+name, nil, 0)
 		if err != nil {
 			t.Fatal(err)

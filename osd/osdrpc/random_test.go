@@ -44,6 +44,9 @@ func (f filler) fill(v reflect.Value) {
 	case *objstore.Promise:
 		*p = objstore.Promise(f.IntN(2))
 		return
+	case *objstore.Existing:
+		*p = objstore.Existing(f.IntN(int(objstore.AnyFile) + 1))
+		return
 	case *objstore.Request:
 		f.fields(v)
 		p.MailHost = false // the server sets it
@@ -122,5 +125,5 @@ var changeTypes = []reflect.Type{
 	reflect.TypeFor[objstore.FreeChunks](), reflect.TypeFor[objstore.Share](), reflect.TypeFor[objstore.MoveChunk](),
 	reflect.TypeFor[objstore.Reparent](),
 	reflect.TypeFor[objstore.Pack](), reflect.TypeFor[objstore.EmptyTrash](), reflect.TypeFor[objstore.Preserve](),
-	reflect.TypeFor[objstore.EncryptBodies](),
+	reflect.TypeFor[objstore.EncryptBodies](), reflect.TypeFor[objstore.PutFile](), reflect.TypeFor[objstore.RemoveFile](),
 }
