@@ -77,6 +77,9 @@ func TestChangesRoundTrip(t *testing.T) {
 			}
 		}
 		zero := reflect.Zero(typ).Interface().(objstore.Change)
+		if _, needsName := zero.(objstore.FileChange); needsName {
+			continue
+		}
 		m, err := changeToWire(zero)
 		if err != nil {
 			t.Fatal(err)

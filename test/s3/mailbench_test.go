@@ -10,9 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -113,24 +110,11 @@ func pillarboxSystem(t *testing.T, bin string, osds, gateways int) *mailSystem {
 	}
 	keys, err := c.keys.Retrieve(t.Context())
 	c.must(err)
-	s := &mailSystem{addr: c.addr, keys: keys, daemons: c.daemons}
-	if gateways == 1 {
-		return s
+	addr := c.addr
+	if gateways > 1 {
+		addr = c.startProxy()
 	}
-	s.addr = harness.FreePort(t)
-	config := "defaults\n mode http\n timeout connect 5s\n timeout client 1m\n timeout server 1m\nlisten s3\n bind " + s.addr + "\n balance leastconn\n"
-	for i, u := range c.gateways {
-		config += fmt.Sprintf(" server s%d %s\n", i, u.addr)
-	}
-	file := filepath.Join(c.dir, "haproxy.cfg")
-	c.must(os.WriteFile(file, []byte(config), 0o600))
-	proxy := harness.Daemon(t, exec.Command("haproxy", "-db", "-f", file))
-	proxy.Await("HAProxy responds", func() bool {
-		res, err := http.Get("http://" + s.addr + "/healthz")
-		return err == nil && res.Body.Close() == nil
-	})
-	s.daemons = append(s.daemons, proxy)
-	return s
+	return &mailSystem{addr: addr, keys: keys, daemons: c.daemons}
 }
 
 func minioSystem(t *testing.T) *mailSystem {

@@ -2,6 +2,8 @@ package s3
 
 import (
 	"fmt"
+	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -72,4 +74,32 @@ func (c *mailCluster) addGateway(bin string, flags ...string) tenant {
 	u := tenant{d, c.keys}
 	c.gateways = append(c.gateways, u)
 	return u
+}
+
+// startProxy puts the manual's HAProxy in front of the first two gateways, and returns its address.
+func (c *mailCluster) startProxy() string {
+	addr, file := harness.FreePort(c.t), filepath.Join(c.dir, "haproxy.cfg")
+	example, err := os.ReadFile("../../docs/guides/haproxy.cfg")
+	c.must(err)
+	addresses := strings.NewReplacer("127.0.0.1:8080", addr, "127.0.0.1:7481", c.gateways[0].addr, "127.0.0.1:7482", c.gateways[1].addr)
+	c.must(os.WriteFile(file, []byte(addresses.Replace(string(example))), 0o600))
+	proxy := harness.Daemon(c.t, exec.Command("haproxy", "-db", "-f", file))
+	proxy.Await("HAProxy responds", func() bool {
+		res, err := http.Get("http://" + addr + "/healthz")
+		return err == nil && res.Body.Close() == nil
+	})
+	c.daemons = append(c.daemons, proxy)
+	return addr
+}
+
+// awaitSpread waits until each of four OSDs has bodies. Only three of them have the bucket's metadata.
+func (c *mailCluster) awaitSpread() {
+	harness.Eventually(c.t, "packs on a fourth OSD", func() bool {
+		for osd := range 4 {
+			if chunkBytes(c, osd) < 1<<20 {
+				return false
+			}
+		}
+		return true
+	})
 }

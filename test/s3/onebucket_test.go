@@ -84,14 +84,7 @@ func checkSpreads(c *mailCluster) {
 		c.must(g.Wait())
 	}
 	each(func(u tenant, key string, i int) error { return u.put("mail", key, body(i)) })
-	harness.Eventually(c.t, "packs on a fourth OSD", func() bool {
-		for osd := range 4 {
-			if chunkBytes(c, osd) < 1<<20 {
-				return false
-			}
-		}
-		return true
-	})
+	c.awaitSpread()
 	each(func(u tenant, key string, i int) error {
 		got, err := u.get("mail", key)
 		if err == nil && got != body(i) {
