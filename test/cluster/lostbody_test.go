@@ -107,7 +107,7 @@ func TestRestoredStoresNameLostFiles(t *testing.T) {
 	r.refused(9, "lacks 2 chunks", "backup", "--to", r.path("backups"), point)
 
 	r.rebuild(9, []string{large, rottenFile}, "--from", r.path("backups"), "--data", r.path("restored"))
-	r.rebuild(9, []string{large, rottenFile}, "--from", r.path("backups"), "--conf", c.admin, "--map-pool", "meta=1", "--map-pool", "data=1")
+	r.rebuild(9, []string{large, rottenFile}, "--from", r.path("backups"), "--conf", c.admin)
 	point, _ = r.up("restored")
 	for _, store := range []string{point, "--conf=" + c.admin} {
 		r.awaitText(r.printed("health", "detail", store), "damaged file "+large, "damaged file "+rottenFile)
@@ -131,7 +131,7 @@ func TestRescueOfLostBodiesLogsNoError(t *testing.T) {
 	r.stop(d)
 	for _, want := range []string{"repaired: " + rottenFile + "\n", "0 messages delivered, 0 other files saved, 0 failed"} {
 		out, err := exec.Command(r.bin, r.with("rescue", "--data", r.path("node"), r.path("source"))...).CombinedOutput()
-		if err != nil || !strings.Contains(string(out), want) || harness.LogsProblem(string(out)) {
+		if err != nil || !strings.Contains(string(out), want) || strings.Contains(string(out), "pillarbox: ") {
 			t.Errorf("%v; want %q and no error:\n%s", err, want, out)
 		}
 	}

@@ -84,8 +84,7 @@ func (s *site) restoreOntoOneServer(mail *ledger) {
 	}
 	const restore = "pillarbox restore --from /backup/mail --conf /etc/pillarbox" + withKeys
 	s3.change("pillarbox setup --disk /srv/disk0")
-	s3.refuses(restore, "--map-pool")
-	s.t.Log(s3.run(restore + " --map-pool meta=1 --map-pool data=1"))
+	s3.run(restore + " >/root/restored; grep 'data: layout was 3, now 1' /root/restored")
 	s3.change("pillarbox setup --mount /mail --encrypt")
 	s4.change(newServer + " --encrypt --join " + s3.token())
 	s3.init.Kill()

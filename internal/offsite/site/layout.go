@@ -107,6 +107,11 @@ func (l Layout) fits(cm *objstore.Map) bool {
 	return l.domains(cm) >= l.Size || cm.Mirrored(new(l.of(objstore.Pool{}))) && l.domains(cm) == 2
 }
 
+// isPlain reports whether setup gives a growing cluster this layout by itself.
+func (l Layout) isPlain() bool {
+	return l == Layout{Size: l.Size, Domain: l.Domain} && l.Size <= defaultSize && l.Domain != crush.Rack
+}
+
 // shrunk returns the nearest layout that a cluster can hold.
 func (l Layout) shrunk(cm *objstore.Map) Layout {
 	if !l.fits(cm) {

@@ -108,6 +108,8 @@ func (plan poolPlan) localPool(source objstore.Pool, to *objstore.Map) (objstore
 			inPlace = "; if the original store is lost, add --take-over instead, which leaves the bodies in place and fences that store"
 		}
 		return p, fault.Usage.Errorf("pool %s is external; give it a new location with --new-pool %[1]s=FILE, or store it on the OSDs with --map-pool %[1]s=%v%s", source.Name, want.shrunk(to), inPlace)
+	case want.isPlain() && len(to.Servers()) == 1: // as in a drill; setup adds the copies again when servers join
+		want = want.shrunk(to)
 	}
 	if p = want.of(p); !want.fits(to) {
 		return p, fault.Usage.Errorf("pool %s (%v) needs %s (%s), and the cluster has %d; add OSDs, or use --map-pool %[1]s=%[6]v",

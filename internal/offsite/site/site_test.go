@@ -44,6 +44,31 @@ func TestLayoutShrinks(t *testing.T) {
 	}
 }
 
+func TestRestoreOntoOneServerNeedsNoLayout(t *testing.T) {
+	const refused = ""
+	for _, c := range []struct{ from, hosts, want string }{
+		{"3", "a", "1"}, {"3", "aa", "2:osd"}, {"2:osd", "a", "1"}, {"3", "abc", "3"},
+		{"3", "ab", refused}, {"2+1", "a", refused}, {"3:ssd", "a", refused}, {"3:rack", "a", refused}, {"4", "a", refused},
+	} {
+		cm := &objstore.Map{}
+		for id, host := range c.hosts {
+			cm.OSDs = append(cm.OSDs, objstore.OSDInfo{ID: id, Host: string(host), Weight: 1, In: true})
+		}
+		from, err := parseLayout(c.from)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := refused
+		p, err := poolPlan{}.localPool(from.of(objstore.Pool{ID: 1, Name: "data", Kind: objstore.DataPool}), cm)
+		if err == nil {
+			got = Describe(&p)
+		}
+		if got != c.want {
+			t.Errorf("%+v: got %q, %v", c, got, err)
+		}
+	}
+}
+
 func TestNextAction(t *testing.T) {
 	at := func(role objstore.SiteRole, term uint64) objstore.Site { return objstore.Site{Role: role, Term: term} }
 	sent := objstore.Site{Role: objstore.SiteStandby, Handover: objstore.HandoverSent}
