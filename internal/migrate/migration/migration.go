@@ -94,7 +94,6 @@ type migration struct {
 	history history
 	limiter *rate.Limiter
 	failed  map[string]bool // by account
-	began   time.Time       // of the copy
 	queue   []*earlyCopy
 
 	servers    []*server
@@ -167,7 +166,6 @@ func (m *migration) announce(ctx context.Context) error {
 
 func (m *migration) moveAll(ctx context.Context) error {
 	err := m.announce(ctx)
-	m.began = time.Now()
 	for before := -1; before < m.report.Moved && err == nil; { // accounts may appear meanwhile
 		before = m.report.Moved
 		if err = m.walk(func(n node) error { return m.visit(ctx, n) }); err == nil {

@@ -9,8 +9,10 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/wait"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailserver/sessions"
@@ -137,9 +139,7 @@ func (m *migration) move(ctx context.Context, account string, copied time.Time) 
 			return fmt.Errorf("%w; %s; %w", err, m.moveBack(ctx, s, kick), errLockedOut)
 		}
 	}
-	m.mu.Lock()
-	m.report.Moved++
-	m.mu.Unlock()
+	m.advance(1, 0)
 	return m.confirmLink(account)
 }
 
@@ -196,21 +196,31 @@ func (m *migration) switchOver(ctx context.Context, s *switchover, kick sessions
 	return err
 }
 
-// pace keeps to the rate, and shows the progress.
+// pace keeps to the rate, and counts the copied bytes.
 func (m *migration) pace(ctx context.Context, bytes int64) error {
 	for left := max(bytes, fileCost); left > 0; left -= rateBurst {
 		if err := m.limiter.WaitN(ctx, int(min(left, rateBurst))); err != nil {
 			return err
 		}
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.copied += bytes; bytes > 0 {
-		total := max(m.report.Bytes, m.copied)
-		left := time.Duration(min(float64(time.Since(m.began))*float64(total-m.copied)/float64(m.copied), 1<<62))
-		m.Progress(fmt.Sprintf("moved %d of %d accounts, about %v left", m.report.Moved, m.report.Accounts, left.Round(time.Second)), m.copied, total)
+	if bytes > 0 {
+		m.advance(0, bytes)
 	}
 	return nil
+}
+
+// advance counts moved accounts and copied bytes, and shows the progress. It predicts no end, because each
+// file and each switch takes time that the bytes do not tell. For the same reason, the bar follows the count that is behind.
+func (m *migration) advance(accounts int, bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := &m.report
+	r.Moved += accounts
+	m.copied += bytes
+	allAccounts, allBytes := max(r.Accounts, r.Moved, 1), max(r.Bytes, m.copied) // both can grow during the run
+	step := fmt.Sprintf("moved %d of %s, copied %s of %s", r.Moved, plural.Count(allAccounts, "account", "accounts"), humanize.IBytes(uint64(m.copied)), humanize.IBytes(uint64(allBytes)))
+	share := min(float64(r.Moved+1)/float64(allAccounts), 1) // with the account that is moving
+	m.Progress(step, min(m.copied, int64(share*float64(allBytes))), allBytes)
 }
 
 func (m *migration) checkOldDirectories(ctx context.Context) error {
