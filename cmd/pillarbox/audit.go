@@ -43,7 +43,7 @@ func listAudit(c *cli.Context) error {
 	}
 	return show(c, entries, func(w io.Writer) error {
 		return writeRows(w, []string{"TIME", "NAME", "FROM", "USER", "RESULT", "COMMAND"}, entries, func(e monapi.AuditEntry) []string {
-			return []string{timeCell(e.Time, time.DateTime), e.Name, e.Addr, e.User, string(e.Result), e.Command}
+			return []string{timeCell(e.Time, time.DateTime), e.Name, e.Addr, e.User, string(e.Result), auditText(e.Command)}
 		})
 	})
 }

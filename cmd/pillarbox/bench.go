@@ -110,12 +110,13 @@ func benchOptions(c *cli.Context, args []string) (bench.Options, error) {
 // bar is a progress bar on stderr; none if that is no terminal.
 type bar struct{ p *progressbar.ProgressBar }
 
-func newBar(what string) *bar {
+func newBar(what string, more ...progressbar.Option) *bar {
 	if !term.IsTerminal(int(os.Stderr.Fd())) {
 		return &bar{}
 	}
-	return &bar{progressbar.NewOptions64(-1, progressbar.OptionSetWriter(os.Stderr), progressbar.OptionSetDescription(what),
-		progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionFullWidth())}
+	options := append(more, progressbar.OptionSetWriter(os.Stderr), progressbar.OptionSetDescription(what),
+		progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionFullWidth())
+	return &bar{progressbar.NewOptions64(-1, options...)}
 }
 
 // show draws the bar. Errors of drawing are nobody's concern.

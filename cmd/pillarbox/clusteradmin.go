@@ -222,7 +222,7 @@ func writeTree(w io.Writer, st *monapi.Status) error {
 
 func writeOSDDF(w io.Writer, st *monapi.Status) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(tw, "%s\n", "ID\tWEIGHT\tREWEIGHT\tSIZE\tFREE\tUSE %\tPGS\tLEADS\tSTATUS\tCLASS\t")
+	fmt.Fprintf(tw, "%s\n", "ID\tWEIGHT\tREWEIGHT\tSIZE\tFREE\tUSE %\tPGS\tLEADS\tSTATUS\tCLASS\tHOST\t")
 	for _, o := range st.OSDs {
 		r := o.Report
 		if r == nil {
@@ -232,7 +232,8 @@ func writeOSDDF(w io.Writer, st *monapi.Status) error {
 		if r.Total > 0 {
 			use = 100 * (1 - float64(r.Free)/float64(r.Total))
 		}
-		fmt.Fprintf(tw, "%d\t%.5f\t%.5f\t%s\t%s\t%.1f\t%d\t%d\t%s\t%s\t\n", o.ID, o.Weight, reweight(o.OSDInfo), humanize.IBytes(r.Total), humanize.IBytes(r.Free), use, r.Groups, r.Leads, upDown(o), cmp.Or(o.Class, "-"))
+		fmt.Fprintf(tw, "%d\t%.5f\t%.5f\t%s\t%s\t%.1f\t%d\t%d\t%s\t%s\t%s\t\n", o.ID, o.Weight, reweight(o.OSDInfo), humanize.IBytes(r.Total), humanize.IBytes(r.Free),
+			use, r.Groups, r.Leads, upDown(o), cmp.Or(o.Class, "-"), terminal.Quote(cmp.Or(o.Host, "-")))
 	}
 	return tw.Flush()
 }

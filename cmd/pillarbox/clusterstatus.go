@@ -190,7 +190,7 @@ func clusterDF(c *cli.Context) error {
 			if p.Kind == string(objstore.DataPool) {
 				used = humanize.IBytes(p.Used)
 			}
-			fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Name, p.Kind, redundancy(&st.Pools[i]), used, humanize.IBytes(p.Total), humanize.IBytes(p.Avail),
+			fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Name, p.Kind, redundancy(summary.MapOf(st), &st.Pools[i]), used, humanize.IBytes(p.Total), humanize.IBytes(p.Avail),
 				usageColumns(p.PoolUsage))
 		}
 		if err := tw.Flush(); err != nil {

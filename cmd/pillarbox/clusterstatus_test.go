@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/mon/monapi"
+	"pillarbox/objstore"
 )
 
 func TestStatusShowsBytesLeft(t *testing.T) {
@@ -30,5 +31,16 @@ func TestStatusShowsBytesLeft(t *testing.T) {
 				t.Errorf("%q is missing from:\n%s", want, out)
 			}
 		}
+	}
+}
+
+func TestOSDDFEndsWithHost(t *testing.T) {
+	var out strings.Builder
+	if err := writeOSDDF(&out, &monapi.Status{OSDs: []monapi.OSDStatus{{OSDInfo: objstore.OSDInfo{Host: "s2"}}}}); err != nil {
+		t.Fatal(err)
+	}
+	const want = "STATUS CLASS HOST 0 0.00000 0.00000 0 B 0 B 0.0 0 0 down, out - s2"
+	if got := strings.Join(strings.Fields(out.String()), " "); !strings.HasSuffix(got, want) {
+		t.Errorf("%q does not end with %q", got, want)
 	}
 }

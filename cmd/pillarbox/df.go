@@ -14,6 +14,7 @@ import (
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/ops/adminapi"
 	"pillarbox/mon/monapi"
+	"pillarbox/objstore"
 )
 
 func dfCommand() *cli.Command {
@@ -48,12 +49,13 @@ func writeSpace(w io.Writer, st *adminapi.StatusReport) error {
 	fmt.Fprintf(tw, "%s\t%s\t%s\t%.0f%%\t%s\t%s\n\n", humanize.IBytes(st.Bytes.Total), humanize.IBytes(st.Bytes.Used),
 		humanize.IBytes(st.Bytes.Avail), percent, terminal.Quote(st.Mountpoint), sizeIfKnown(st.Bytes.Trash))
 	fmt.Fprintln(tw, "POOL\tKIND\tREPLICAS\tMINIMUM\tGROUPS\t"+usageHeader)
+	singleNode := &objstore.Map{Pools: st.Pools}
 	for _, p := range st.Pools {
 		groups := "-"
 		if p.PGs > 0 {
 			groups = fmt.Sprint(p.PGs)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\t%s\n", p.Name, p.Kind, redundancy(&p), p.MinSize, groups, usageColumns(st.PoolUsage[p.Name]))
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\t%s\n", p.Name, p.Kind, redundancy(singleNode, &p), p.MinSize, groups, usageColumns(st.PoolUsage[p.Name]))
 	}
 	if len(st.Outside) > 0 {
 		fmt.Fprintln(tw, "\nOUTSIDE\tREQUESTS\tFAILED\tTHROTTLED\tSENT\tRECEIVED")

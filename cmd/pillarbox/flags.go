@@ -90,11 +90,6 @@ func daemonOptions(c *cli.Context) (o daemon.Common, err error) {
 	return o, err
 }
 
-// errorLog is the log of a command that is not a daemon.
-func errorLog(c *cli.Context) *slog.Logger {
-	return slog.New(slog.NewTextHandler(service.LogWriter(c.App.ErrWriter), &slog.HandlerOptions{Level: slog.LevelError}))
-}
-
 func warn(w io.Writer, text string) error {
 	_, err := fmt.Fprintln(w, service.Priority(w, slog.LevelWarn)+"pillarbox: warning:", text)
 	return err

@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -13,13 +12,8 @@ import (
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/daemon"
-	"pillarbox/internal/host/service"
 	"pillarbox/internal/ops/monrebuild"
 )
-
-func warningLog(c *cli.Context) *slog.Logger {
-	return slog.New(slog.NewTextHandler(service.LogWriter(c.App.ErrWriter), &slog.HandlerOptions{Level: slog.LevelWarn}))
-}
 
 func osdExportCommand() *cli.Command {
 	return &cli.Command{

@@ -237,14 +237,15 @@ func listPools(c *cli.Context) error {
 	return show(c, &poolList{cm.Pools, append([]objstore.PoolRule{}, cm.Rules...)}, func(w io.Writer) error { return writePools(w, cm) })
 }
 
-func redundancy(p *objstore.Pool) string {
+// redundancy describes how a pool is stored now. Two servers hold fewer copies than its size asks for.
+func redundancy(cm *objstore.Map, p *objstore.Pool) string {
 	if p.Outside != nil {
 		return p.Outside.Type
 	}
 	if p.Coding != nil {
 		return fmt.Sprintf("%d+%d", p.Coding.K, p.Coding.M)
 	}
-	return fmt.Sprint(p.Size)
+	return fmt.Sprint(cm.Replicas(p))
 }
 
 // chunksOf is the size of a pool's new chunks.
@@ -260,7 +261,7 @@ func writePools(w io.Writer, st *objstore.Map) error {
 	fmt.Fprintln(tw, "ID\tNAME\tKIND\tSIZE\tMIN_SIZE\tPGS\tCHUNKS\tFAILURE DOMAIN\tCLASS")
 	for i := range st.Pools {
 		p := &st.Pools[i]
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", p.ID, p.Name, p.Kind, redundancy(p), p.MinSize, p.PGs, chunksOf(p), p.Domain(), cmp.Or(p.Class, "any"))
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", p.ID, p.Name, p.Kind, redundancy(st, p), p.MinSize, p.PGs, chunksOf(p), p.Domain(), cmp.Or(p.Class, "any"))
 	}
 	if len(st.Rules) > 0 {
 		fmt.Fprintln(tw, "\nDIRECTORY\tPOOL")
@@ -298,7 +299,7 @@ func getPool(c *cli.Context) error {
 	shown := *pool
 	shown.Autoscale = cm.AutoscaleMode(pool)
 	return showf(c, &shown, "id: %d\nkind: %s\nsize: %s\nmin_size: %d\npgs: %s\nfailure_domain: %s\nchunk_size: %s\nclass: %s\npg_autoscale_mode: %s\n",
-		pool.ID, pool.Kind, redundancy(pool), pool.MinSize, pgs, pool.Domain(), chunksOf(pool), cmp.Or(pool.Class, "any"), shown.Autoscale)
+		pool.ID, pool.Kind, redundancy(cm, pool), pool.MinSize, pgs, pool.Domain(), chunksOf(pool), cmp.Or(pool.Class, "any"), shown.Autoscale)
 }
 
 func getChosen(c *cli.Context) error {

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -24,9 +22,9 @@ func TestProgressLog(t *testing.T) {
 		p.close()
 		time.Sleep(2 * progressInterval)
 
-		want := []string{"msg=connecting elapsed=10s", "msg=copying done=3 total=7 elapsed=20s", "msg=copying done=3 total=7 elapsed=30s"}
-		if got := regexp.MustCompile(`msg=.*`).FindAllString(log.String(), -1); !slices.Equal(got, want) {
-			t.Errorf("logged %q, want %q", got, want)
+		const want = "connecting (running for 10s)\ncopying: 42.8% (running for 20s)\ncopying: 42.8% (running for 30s)\n"
+		if got := log.String(); got != want {
+			t.Errorf("printed %q, want %q", got, want)
 		}
 	})
 }

@@ -162,7 +162,7 @@ func writeMessages(text *strings.Builder, messages []restore.File) {
 		if f.Error != "" && f.Path != "" {
 			subject = filepath.Base(f.Path) + ": " + f.Error
 		}
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", terminal.Quote(f.Folder), formatSize(int64(f.Size)), terminal.Escape(cmp.Or(f.From, "-")), terminal.Escape(subject))
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", folderCell(f.Folder), formatSize(int64(f.Size)), terminal.Escape(cmp.Or(f.From, "-")), terminal.Escape(subject))
 	}
 	_ = t.Flush() // a Builder never fails
 }

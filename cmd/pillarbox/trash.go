@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 
 	"pillarbox/cmd/internal/admin"
 	"pillarbox/internal/core/discard"
+	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/plural"
 	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/mailrestore/merge"
@@ -107,10 +109,21 @@ func listTrash(c *cli.Context, m *trash.Mount, p merge.Period) error {
 				last = "-\t" + last
 			}
 			last += when(it.Overwritten, " (overwritten)")
-			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", it.Deleted.Format(time.DateTime), humanize.IBytes(it.Size), terminal.Quote(it.Folder), last)
+			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", it.Deleted.Format(time.DateTime), humanize.IBytes(it.Size), folderCell(it.Folder), last)
 		}
 		return t.Flush()
 	}), err)
+}
+
+// folderCell shows a path with the folder names that the user sees. The restores accept that spelling too.
+func folderCell(dir string) string {
+	levels := strings.Split(dir, "/")
+	for i, level := range levels {
+		if decoded, ok := maildir.DecodeName(level); ok {
+			levels[i] = decoded
+		}
+	}
+	return terminal.Quote(strings.Join(levels, "/"))
 }
 
 func restoreTrash(c *cli.Context, m *trash.Mount, p merge.Period) error {

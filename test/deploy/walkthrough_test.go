@@ -41,8 +41,8 @@ var (
 	commitSuffix = regexp.MustCompile(`\+[0-9a-f]{12}(\.dirty)?`)
 	padding      = regexp.MustCompile(` +`)
 	// progressLog and slowStep match the progress that a command, or a step of setup, prints if it takes long.
-	progressLog = regexp.MustCompile(`(?m)^time=.* level=INFO .* elapsed=.*\n`)
-	slowStep    = regexp.MustCompile(`(?m)^(\[\d+/\d+\] .*\n(?:(?:time=|pillarbox: warning: ).*\n)?)(?:  .*\n)+`)
+	progressLog = regexp.MustCompile(`(?m)^.* \(running for \w+\)\n`)
+	slowStep    = regexp.MustCompile(`(?m)^(\[\d+/\d+\] .*\n(?:pillarbox: (?:warning|error): .*\n)?)(?:  .*\n)+`)
 	// varying matches the output that differs between correct runs.
 	varying = regexp.MustCompile(strings.Join([]string{
 		printedTime.String(), `\d{4}-\d\d-\d\d [\d:]{8}`, `\d{8}T\d{6}Z\.\d+`, // times

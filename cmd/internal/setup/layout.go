@@ -60,19 +60,27 @@ func poolChanges(cm *objstore.Map) (list []monapi.PoolChange) {
 	return list
 }
 
+// describePoolChange names the effect of a change. On two servers, the size is ready for a third one.
+func describePoolChange(c monapi.PoolChange, servers int) string {
+	if c.Setting == monapi.PoolSize && servers == 2 {
+		return fmt.Sprintf("pool %s: one copy on each server", c.Pool)
+	}
+	return fmt.Sprintf("pool %s: %s %s", c.Pool, c.Setting, c.Value)
+}
+
 // adaptLayout fits the pools and the way of failover to the servers.
 func (p *Plan) adaptLayout(ctx context.Context) error {
 	cm, err := p.cluster.readMap(ctx)
 	if err != nil {
 		return err
 	}
+	hosts, _ := servers(cm)
 	for _, req := range poolChanges(cm) {
-		p.env.Progress(fmt.Sprintf("  pool %s: %s %s", req.Pool, req.Setting, req.Value))
+		p.env.Progress("  " + describePoolChange(req, len(hosts)))
 		if err := change(ctx, p.cluster, monapi.PoolSet, req); err != nil {
 			return err
 		}
 	}
-	hosts, _ := servers(cm)
 	manual := monapi.Flag{Name: objstore.FlagManualFailover}
 	switch {
 	case len(hosts) == 1 && p.host.settings.Get("backup", "to") != "":
