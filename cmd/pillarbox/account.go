@@ -159,7 +159,8 @@ func removeAccount(c *cli.Context, args []string) error {
 		progress.close()
 		return confirmDoubts(c, doubts...)
 	})
-	if progress.close(); err != nil {
+	progress.close()
+	if err != nil {
 		return err
 	}
 	format := "removed %s\n"

@@ -181,7 +181,8 @@ func (at place) checkCovered(ctx context.Context, gaps trash.Gaps) error {
 	if err != nil {
 		return fmt.Errorf("the search for homes that are not accounts has failed: %w", err)
 	}
-	if strays = below(at.path, strays); len(strays) > 0 {
+	strays = below(at.path, strays)
+	if len(strays) > 0 {
 		return fmt.Errorf("the home %q is not an account; copy it into one (docs/guides/planning.md#the-addresses-tmp-new-and-cur), and repeat the command", strays[0])
 	}
 	if files := gaps.Uncovered; len(files) > 0 {

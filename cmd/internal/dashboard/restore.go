@@ -75,10 +75,12 @@ func parseRestoration(r *http.Request, c desk.Caller, name accountName) (desk.Re
 	case query.Has("search"):
 		found := desk.Restoration{Search: query.Get("search"), Folder: r.PostForm.Get("folder")}
 		i, err := strconv.Atoi(r.PostForm.Get("message"))
-		switch {
-		case found.Search == "" || err != nil && !r.PostForm.Has("all"):
+		namesOne := err == nil
+		namesAny := namesOne || r.PostForm.Has("all")
+		if found.Search == "" || !namesAny {
 			return found, errors.New("the form names no message")
-		case err == nil:
+		}
+		if namesOne {
 			found.Messages = []int{i}
 		}
 		return found, nil

@@ -89,7 +89,8 @@ func readTrash(ctx context.Context, c desk.Caller, name accountName, from *url.U
 		return &trashView{Err: err}
 	}
 	items := trash.Items
-	if v.Retention = trash.Retention; len(items) == 0 {
+	v.Retention = trash.Retention
+	if len(items) == 0 {
 		return v
 	}
 	// A button restores only the files that the page counted. An OSD's clock may be ahead.

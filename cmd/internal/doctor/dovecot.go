@@ -63,19 +63,17 @@ func (h *Host) checkDovecot(ctx context.Context, r *Result) {
 }
 
 func (h *Host) checkDovecotSettings(ctx context.Context, d *dovecot.Settings, r *Result) {
-	paths := d.Paths()
 	for _, c := range d.UnsyncedWrites() {
 		r.add(changeSetting(d, c, fmt.Sprintf("%s is %s, so a crash loses acknowledged mail.", c.Setting, c.Value)))
 	}
 	for _, c := range d.LostDomains() {
 		r.add(changeSetting(d, c, fmt.Sprintf("%s removes the domain, which the path of the mail needs.", c.Setting)).manual())
 	}
-	if users, err := h.users(); !r.failed(err) && len(users)+len(d.Lookups()) == 0 && !h.inStore(d.Home()) &&
-		!slices.ContainsFunc(paths, func(p dovecot.Path) bool { return p.Kind == dovecot.Mail && filepath.IsAbs(p.Path) }) {
+	if h.keepsAllHomesOutside(d, r) {
 		r.advise(pointDovecot, "No user of Dovecot has a home in the store.")
 		return // an inbox that moved into such a home would still be outside
 	}
-	for _, p := range paths {
+	for _, p := range d.Paths() {
 		if filepath.IsAbs(p.Path) && !h.inStore(p.Path) {
 			h.checkLocalPath(ctx, d, p, r)
 		}
@@ -91,6 +89,17 @@ func unprotected(p dovecot.Path) Finding {
 		Problem: fmt.Sprintf("Dovecot keeps %s in %s (%s), outside the store and its backups.", cmp.Or(contents[p.Kind], "flags or UIDs"), p.Path, p.Setting),
 		Advice:  "Stop Dovecot, move the files into the store (docs/guides/import.md), and change the path on all hosts.",
 	}
+}
+
+// keepsAllHomesOutside reports whether the mail is in the homes, and no home is in the store.
+func (h *Host) keepsAllHomesOutside(d *dovecot.Settings, r *Result) bool {
+	users, err := h.users()
+	if r.failed(err) {
+		return false
+	}
+	mayBeInStore := len(users) > 0 || len(d.Lookups()) > 0 || h.inStore(d.Home())
+	hasFixedPath := slices.ContainsFunc(d.Paths(), func(p dovecot.Path) bool { return p.Kind == dovecot.Mail && filepath.IsAbs(p.Path) })
+	return !mayBeInStore && !hasFixedPath
 }
 
 // checkLocalPath judges a path that is outside the store.

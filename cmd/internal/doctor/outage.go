@@ -78,7 +78,8 @@ func (p *Repair) describe() (lines []string) {
 		lines = append(lines, "changed "+file.Path+":")
 		for line := range strings.Lines(file.Diff) {
 			isHeader := strings.HasPrefix(line, "+++ ") || strings.HasPrefix(line, "--- ") || strings.HasPrefix(line, "@@ ")
-			if line = strings.TrimSpace(line); !isHeader && len(line) > 1 {
+			line = strings.TrimSpace(line)
+			if !isHeader && len(line) > 1 {
 				lines = append(lines, "  "+line)
 			}
 		}

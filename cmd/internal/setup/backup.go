@@ -187,11 +187,14 @@ func (m *machine) scheduleBackups(ctx context.Context) error {
 		return err
 	}
 	st, err := call(ctx, m.cluster, monapi.GetBackupStatus, monapi.None{})
-	if err == nil && (st.MaxAgeSeconds == 0 || changed && st.MaxAgeSeconds == int64(otherAge.Seconds())) {
-		_, err = call(ctx, m.cluster, monapi.BackupMaxAge, monapi.MaxAge{Age: maxAge})
-	}
 	if err != nil {
 		return err
+	}
+	isForOldSchedule := changed && st.MaxAgeSeconds == int64(otherAge.Seconds())
+	if st.MaxAgeSeconds == 0 || isForOldSchedule {
+		if _, err := call(ctx, m.cluster, monapi.BackupMaxAge, monapi.MaxAge{Age: maxAge}); err != nil {
+			return err
+		}
 	}
 	return m.start(ctx, backupTimer)
 }

@@ -167,16 +167,25 @@ func (s Store) makeParents(n Name, o Owner) (*os.File, error) {
 			return nil, err
 		}
 		dir = next
-		st, err := stat(dir)
-		if isClosed := st.Mode&0o011 == 0 && st.Uid != o.UID; err == nil && isClosed && o.UID != 0 {
-			err = fault.Usage.Errorf("%q is open only to the user %d, so the user %d could not reach the account; change that directory's mode, or the account's owner", dir.Name(), st.Uid, o.UID)
-		}
-		if err != nil {
+		if err := checkPassable(dir, o.UID); err != nil {
 			closeDir(dir)
 			return nil, err
 		}
 	}
 	return dir, nil
+}
+
+// checkPassable refuses a directory that only another user may enter.
+func checkPassable(dir *os.File, uid uint32) error {
+	st, err := stat(dir)
+	if err != nil {
+		return err
+	}
+	isPrivate, mayEnter := st.Mode&0o011 == 0, uid == st.Uid || uid == 0
+	if isPrivate && !mayEnter {
+		return fault.Usage.Errorf("%q is open only to the user %d, so the user %d could not reach the account; change that directory's mode, or the account's owner", dir.Name(), st.Uid, uid)
+	}
+	return nil
 }
 
 // unfinishedMode and the owner root mark a directory that makeDir has not yet handed over.

@@ -25,7 +25,8 @@ const (
 func Query(store account.Store, text string) string {
 	query := strings.Trim(strings.TrimPrefix(strings.TrimSpace(text), store.Point+"/"), "/")
 	for dir := query; strings.Contains(dir, "/"); {
-		if dir = dir[:strings.LastIndexByte(dir, '/')]; store.Layout.AtAccountDepth(dir) {
+		dir = dir[:strings.LastIndexByte(dir, '/')]
+		if store.Layout.AtAccountDepth(dir) {
 			return dir
 		}
 	}

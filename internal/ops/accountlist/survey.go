@@ -164,7 +164,8 @@ func exactNames(store account.Store) map[objstore.Ino]account.Name {
 		for _, e := range entries {
 			name := filepath.Join(dirs[0], e.Name())
 			above := store.Layout.AboveAccounts(name)
-			if !e.IsDir() || !above && utf8.ValidString(name) {
+			isExactAccount := !above && utf8.ValidString(name)
+			if !e.IsDir() || isExactAccount {
 				continue
 			}
 			if dir, err := store.FindAccount(account.Name(name)); err == nil {

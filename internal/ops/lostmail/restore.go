@@ -299,7 +299,8 @@ func (a Account) RestoreAll(ctx context.Context, opt Options) (Outcome, error) {
 		return o.finish(a.restoreAccount(ctx, opt, o))
 	}
 	err := a.fromTrash(ctx, merge.RestoreOptions{}, opt, o)
-	if o.Failed > 0 || err != nil && !errors.Is(err, objstore.NotFound) {
+	hasFailed := err != nil && !errors.Is(err, objstore.NotFound)
+	if hasFailed || o.Failed > 0 {
 		return o.finish(err)
 	}
 	if exists, err := a.exists(ctx); err != nil || exists {

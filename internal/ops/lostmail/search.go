@@ -131,7 +131,8 @@ func (s *search) inTrash(ctx context.Context, m *trash.Mount) error {
 		}
 	})
 	for _, e := range entries {
-		if s.seen[e.key] = true; isSelected(e) {
+		s.seen[e.key] = true
+		if isSelected(e) {
 			s.add(e.Message)
 		}
 	}

@@ -35,7 +35,9 @@ func (d *Desk) originOf(ctx context.Context, name account.Name) (Origin, error) 
 func (d *Desk) wasErased(ctx context.Context, name account.Name, o Origin) (bool, error) {
 	records, err := admin.Erasures(ctx, d.Store.Point)
 	return slices.ContainsFunc(records, func(e ship.Erasure) bool {
-		return e.InForce() && (slices.Contains(e.Dirs, o.Account) || e.Time.After(o.Time) && e.Covers(string(name)))
+		byIdentity := slices.Contains(e.Dirs, o.Account)
+		laterByName := e.Time.After(o.Time) && e.Covers(string(name))
+		return e.InForce() && (byIdentity || laterByName)
 	}), err
 }
 

@@ -72,7 +72,8 @@ func (d *Desk) findBackups(ctx context.Context) (opt restore.Options, err error)
 	if err != nil || opt.From == "" {
 		return opt, err
 	}
-	if opt.KeyFile = cmp.Or(opt.KeyFile, admin.BackupKeyFile(ctx, d.Store.Point, opt.From)); opt.KeyFile == "" {
+	opt.KeyFile = cmp.Or(opt.KeyFile, admin.BackupKeyFile(ctx, d.Store.Point, opt.From))
+	if opt.KeyFile == "" {
 		return opt, errors.New("this server lacks the key file of the backups; name it in the server's backup settings")
 	}
 	opt.Erasures, err = admin.Erasures(ctx, d.Store.Point)
@@ -222,7 +223,8 @@ func (c Caller) Backups(ctx context.Context, path string) (Job, error) {
 				return err
 			})
 			for i, v := range r.Backups {
-				if r.Backups[i].Error = c.conceal(v.Error); v.Error != "" {
+				r.Backups[i].Error = c.conceal(v.Error)
+				if v.Error != "" {
 					err = errors.New("some backups could not be compared")
 				}
 			}

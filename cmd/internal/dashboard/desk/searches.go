@@ -44,7 +44,8 @@ func (s *searches) add(found *Search) {
 		if other.owner == found.owner {
 			own++
 		}
-		isSurplus := other.owner == found.owner && own > maxSearches || messages+len(other.Messages) > maxMessages
+		ownerHasTooMany := other.owner == found.owner && own > maxSearches
+		isSurplus := ownerHasTooMany || messages+len(other.Messages) > maxMessages
 		if !isSurplus && time.Since(other.ended) < searchLifetime {
 			kept, messages = append(kept, other), messages+len(other.Messages)
 		}
