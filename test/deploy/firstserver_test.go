@@ -59,32 +59,49 @@ func (h *host) copyFrom(other *host, dir string) {
 // bootNewMachine returns a host with three empty disks, on which the first step of the first walkthrough has run.
 func (d debian) bootNewMachine(t *testing.T, name string) *host {
 	h := d.bootHost(t, name)
-	h.run("printf '127.0.0.1 localhost\n" + h.addAddress() + " " + name + "\n' >/etc/hosts" + likeHardware)
+	h.run("printf '127.0.0.1 localhost\n" + h.addAddress() + " " + name + "\n' >/etc/hosts")
+	h.installFirstServer()
+	return h
+}
+
+// addNewMachine is bootNewMachine for a site of newAlertSite. The host's Postfix relays through the control host.
+func (s *site) addNewMachine(d debian, name string) *host {
+	h := d.bootHost(s.t, name)
+	s.connect(h)
+	h.run(hostsFile() + "; echo 10.77.0.1 example.net >>/etc/hosts; postconf 'relayhost=[example.net]'")
+	h.installFirstServer()
+	return h
+}
+
+func (h *host) installFirstServer() {
+	h.run("true" + likeHardware)
 	for _, dir := range []string{"/srv/disk0", "/backup/mail", "/media/usb"} {
 		h.addBlockDevice(dir)
 	}
-	h.upload(buildPackage(t), "/root/pillarbox_1.0.deb")
+	h.upload(buildPackage(h.t), "/root/pillarbox_1.0.deb")
 	h.run("cd /root\n" + h.openGuide("first-server.md").take("1. Install the packages"))
 	// The host's image already has the mail servers, so apt has neither configured nor started them.
-	h.run("postconf myhostname=" + name + ".example.org default_transport=error; systemctl enable --now postfix dovecot")
-	return h
+	h.run("postconf myhostname=" + h.name + ".example.org default_transport=error; systemctl enable --now postfix dovecot")
 }
 
 // TestWalkthroughFirstServer follows a server from its installation, through backups and restores, to its loss.
 func TestWalkthroughFirstServer(t *testing.T) {
 	harness.Long(t)
-	s1, s2 := debian13.bootNewMachine(t, "s1"), debian13.bootNewMachine(t, "s2")
+	s := newAlertSite(t)
+	s1, s2 := s.addNewMachine(debian13, "s1"), s.addNewMachine(debian13, "s2")
 	s1.runTrialStore()
 	followFirstServer(s1)
+	s.control.awaitOutput("cat "+alertMailbox, "on s1: test message")
 	followBackups(s1)
 	followDeletedMail(s1)
+	followHolds(s1)
 	followLostSite(s1, s2)
 }
 
 // TestFirstServerOnDebian12 runs the same commands with the settings for Dovecot 2.3. Their output differs from the page's.
 func TestFirstServerOnDebian12(t *testing.T) {
 	harness.Long(t)
-	h := debian12.bootNewMachine(t, "s1")
+	h := newAlertSite(t).addNewMachine(debian12, "s1")
 	w := h.openWalkthrough("first-server.md")
 	createFirstServer(h, "On Debian 12", func(headings ...string) {
 		for _, heading := range headings {
@@ -113,23 +130,39 @@ func followFirstServer(h *host) {
 
 // createFirstServer takes Dovecot's settings from the section dovecot.
 func createFirstServer(h *host, dovecot string, follow func(headings ...string)) {
+	follow("2. Create the store")
+	addMailServers(h, dovecot, follow)
+	follow("5. Copy the key and the settings off site", "6. Check the host", "How you know that it worked")
+	h.expectSubjects("INBOX", "Hello")
+}
+
+// createTrialServer is createFirstServer without encryption and alerts. It adds the backups afterwards.
+func createTrialServer(h *host) {
+	h.openGuide("first-server.md").run("A trial without backups")
+	addMailServers(h, "3. Configure the mail servers", h.openWalkthrough("first-server.md").follow)
+	h.run("pillarbox doctor --fix --yes --skip backups," + machineChecks)
+	h.expectSubjects("INBOX", "Hello")
+	w := h.openWalkthrough("backup.md")
+	w.follow("Set up backups")
+	w.save()
+}
+
+func addMailServers(h *host, dovecot string, follow func(headings ...string)) {
 	g := h.openGuide("first-server.md")
-	follow("2. Create the store", "3. Configure the mail servers")
+	follow("3. Configure the mail servers")
 	h.run("cat >/etc/dovecot/local.conf <<'END'\n" + g.take(dovecot) + "END")
 	g.run("4. Add a user", "doveadm pw", "doveadm pw -p x")
 	follow("4. Add a user")
 	h.awaitEmptyQueue()
-	follow("5. Check the host", "How you know that it worked")
-	h.expectSubjects("INBOX", "Hello")
 }
 
 func followBackups(h *host) {
 	w := h.openWalkthrough("backup.md")
-	w.follow("Set up backups", "Try a backup and a restore")
+	w.follow("Try a backup and a restore")
 	for line := range strings.Lines(h.openGuide("backup.md").take("Backups")) {
 		h.run("grep -Fx '" + strings.TrimSpace(line) + "' " + settingsFile)
 	}
-	w.finish()
+	w.finish("Set up backups")
 }
 
 func followDeletedMail(h *host) {
@@ -154,6 +187,14 @@ for n in 1, 2, 3:
 	h.run("pillarbox trash purge --yes /mail/example.org/alice; pillarbox backup")
 	w.follow("Restore mail from a backup")
 	h.expectSubjects("Invoices", all)
+	w.finish()
+}
+
+func followHolds(h *host) {
+	w := h.openWalkthrough("holds.md")
+	w.follow("Set a hold")
+	w.follow("Export held mail", "Remove a hold")
+	h.run("cd /srv/case-17; sha256sum -c SHA256SUMS; grep -rq 'Subject: Invoice 1' .")
 	w.finish()
 }
 

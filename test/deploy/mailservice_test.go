@@ -42,8 +42,8 @@ var oneCommand = regexp.MustCompile(`^((echo TOKEN|ssh \w+ cat [\w.]+) \| )?([\w
 
 func (m *mailService) followTwoServers() {
 	w := openWalkthrough(m.t, "two-servers.md", m.hosts)
-	if len(w.steps) > 13 {
-		m.t.Errorf("the page has %d commands, want at most 13", len(w.steps))
+	if len(w.steps) > 14 {
+		m.t.Errorf("the page has %d commands, want at most 14", len(w.steps))
 	}
 	for _, s := range w.steps {
 		if !oneCommand.MatchString(s.command) {

@@ -10,8 +10,7 @@ import (
 func TestWalkthroughRollbackAndErase(t *testing.T) {
 	harness.Long(t)
 	h := debian13.bootNewMachine(t, "s1")
-	createFirstServer(h, "3. Configure the mail servers", h.openWalkthrough("first-server.md").follow)
-	h.openWalkthrough("backup.md").follow("Set up backups")
+	createTrialServer(h)
 	h.expect("systemctl show -P TimersCalendar pillarbox-backup.timer; systemctl show -P TimersMonotonic pillarbox-backup.timer | grep -c USec=1h; pillarbox backup max-age /mail", "2\nmaximum age  3h0m0s")
 
 	w := h.openWalkthrough("rollback.md")

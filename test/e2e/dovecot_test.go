@@ -117,7 +117,9 @@ func installedDovecotSettings(t *testing.T, s *site) (manual, logins string) {
 	if strings.HasPrefix(must(t, 0, "/usr/sbin/dovecot", "--version"), "2.4.") {
 		return s.sample(t, "`/etc/dovecot/dovecot.conf`, version 2.4"), "auth_allow_cleartext = yes\npassdb static {\npassword = " + dovecotPassword + "\n}"
 	}
-	return strings.Replace(s.sample(t, "`/etc/dovecot/dovecot.conf`"), "%d/%n", cmp.Or(s.homes, "%d/%n"), 1),
+	const plugins = "mail_plugins = quota\n"
+	manual = strings.Replace(s.sample(t, "`/etc/dovecot/dovecot.conf`"), plugins, cmp.Or(s.dovecotPlugins, plugins), 1)
+	return strings.Replace(manual, "%d/%n", cmp.Or(s.homes, "%d/%n"), 1),
 		"disable_plaintext_auth = no\npassdb {\ndriver = static\nargs = password=" + dovecotPassword + "\n}"
 }
 

@@ -27,6 +27,7 @@ type site struct {
 	stockPostfix bool
 	// dovecotSettings follow those of the manual.
 	dovecotSettings string
+	dovecotPlugins  string // replaces the global mail_plugins line of Dovecot 2.3
 	// dovecotHost replaces the machine's name. Dovecot overrides the lock of a dead process only on its own host.
 	dovecotHost string
 	// dovecotUserdb is consulted before the manual's user database.
