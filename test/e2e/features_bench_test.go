@@ -26,6 +26,7 @@ import (
 var (
 	featureSize   = flag.Int("feature-size", 400, "accounts in the larger run of TestBenchFeatures")
 	featureFilter = flag.String("feature-jobs", "", "a regular expression that selects jobs")
+	dayRepeats    = flag.Int("day-rounds", 3, "runs of each job in the part day of TestBenchFeatures")
 )
 
 const (
@@ -57,6 +58,7 @@ func TestBenchFeatures(t *testing.T) {
 	if released == "" {
 		released = harness.ReleasedBinary(t, harness.NewestRelease())
 	}
+	t.Run("day", func(t *testing.T) { benchDay(t, program, released) })
 	// The programs of one subtest take turns at each job, so they share the machine's noise.
 	columns := func(name string, size int, delay time.Duration, programs ...string) (costs [2]map[string]jobCost) {
 		t.Run(name, func(t *testing.T) {
