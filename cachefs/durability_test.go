@@ -32,6 +32,8 @@ func TestNewNamesCommitInCluster(t *testing.T) {
 		{"rsync's second rename", "rename", "A/cur/.~tmp~/4:2,S", "A/cur/4:2,S", 1, 0},
 		{"an import's link", "link", "A/cur/4:2,S", "B/cur/.pbimport-0123456789abcdef", 0, 0},
 		{"an import's rename", "rename", "B/cur/.pbimport-0123456789abcdef", "B/cur/4:2,S", 0, 0},
+		{"the lock of a quota", "link", "A/dovecot-vsize.lock0123", "A/dovecot-vsize.lock", 0, 0},
+		{"a script's link to that name", "link", "B/copy", "B/dovecot-vsize.lock", 1, 1},
 		{"a new folder", "mkdir", "", "C", 1, 0},
 		{"a renamed folder", "rename", "C", "D", 1, 0},
 		{"a symlink", "symlink", "", "A/link", 1, 0},
@@ -45,7 +47,7 @@ func TestNewNamesCommitInCluster(t *testing.T) {
 		for _, dir := range []string{"A", "A/tmp", "A/new", "A/cur", "A/cur/.~tmp~", "B", "B/tmp", "B/new", "B/cur"} {
 			tree.call("mkdir", "", dir)
 		}
-		for _, file := range []string{"A/tmp/1", "A/tmp/2", "A/tmp/3", "A/cur/.4:2,S.x"} {
+		for _, file := range []string{"A/tmp/1", "A/tmp/2", "A/tmp/3", "A/cur/.4:2,S.x", "A/dovecot-vsize.lock0123", "B/copy"} {
 			tree.call("mknod", "", file)
 		}
 		store := &commitCounter{Store: b.fs.store}
