@@ -43,6 +43,7 @@ type ahead struct {
 	dirs    []*mailbox // that were listed, the latest last
 	places  map[objstore.Ino]mailPlace
 	queue   []mailPlace
+	loaded  []mail // have left the queue in a batch, and wait to be brought
 	workers int
 	trust   int64 // bytes that listings may still bring
 	brought map[objstore.Ino]int64
@@ -107,7 +108,7 @@ func (a *ahead) close() {
 	}
 	a.cancel()
 	a.mu.Lock()
-	a.queue = nil
+	a.queue, a.loaded = nil, nil
 	a.mu.Unlock()
 	a.wg.Wait()
 }
@@ -255,6 +256,9 @@ func (a *ahead) extend(box *mailbox, at int) (began int64) {
 	if a.buffer != nil {
 		files = bufferWindow(box.steps)
 	}
+	if a.batches() && box.askedAfter(at, step, files) > max(files/2, files-batchFiles) {
+		return 0 // until there is room for a batch
+	}
 	for n := 0; n < files && len(a.queue) < aheadQueue; n++ {
 		if at += step; at < 0 || at >= len(box.mails) {
 			break
@@ -269,35 +273,48 @@ func (a *ahead) extend(box *mailbox, at int) (began int64) {
 		m.asked = true
 		began += int64(m.size)
 		a.queue = append(a.queue, mailPlace{box, at})
-		if a.workers < aheadWidth && a.ctx.Err() == nil {
-			a.workers++
-			a.wg.Go(a.work)
-		}
+		a.addWorker()
 	}
 	return began
 }
 
+// addWorker needs mu.
+func (a *ahead) addWorker() {
+	if a.workers < aheadWidth && a.ctx.Err() == nil {
+		a.workers++
+		a.wg.Go(a.work)
+	}
+}
+
 func (a *ahead) work() {
 	for {
-		m, ok := a.next()
+		m, others, ok := a.next()
 		if !ok {
 			return
+		}
+		if len(others) > 0 {
+			a.loadBatch(m, others)
 		}
 		if !a.bring(m) {
 			a.mu.Lock()
 			for _, p := range a.queue {
 				p.box.mails[p.at].asked = false
 			}
-			a.queue = nil
+			a.queue, a.loaded = nil, nil
 			a.mu.Unlock()
 		}
 	}
 }
 
-// next is a message to bring. Those that reading has gone away from are passed over.
-func (a *ahead) next() (mail, bool) {
+// next is a message to bring, and others to load with it. Those that reading has gone away from are passed over.
+func (a *ahead) next() (_ mail, others []mail, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if len(a.loaded) > 0 {
+		m := a.loaded[0]
+		a.loaded = a.loaded[1:]
+		return m, nil, true
+	}
 	for len(a.queue) > 0 {
 		p := a.queue[0]
 		a.queue = slices.Delete(a.queue, 0, 1)
@@ -306,10 +323,10 @@ func (a *ahead) next() (mail, bool) {
 			m.asked = false
 			continue
 		}
-		return *m, true
+		return *m, a.takeBatch(p), true
 	}
 	a.workers--
-	return mail{}, false
+	return mail{}, nil, false
 }
 
 // bring brings a message's body near. False: nothing is to be brought for now.

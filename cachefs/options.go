@@ -47,6 +47,8 @@ type Options struct {
 	HoldsLock func(objstore.Ino, locks.Owner) bool
 	// PurgeLockFile is client.Client.PurgeLockFile, or nil.
 	PurgeLockFile func(objstore.Ino) bool
+	// LoadFiles is client.Client.LoadFiles, or nil.
+	LoadFiles func(context.Context, []objstore.Ino)
 
 	// Group returns a volume's placement group. The volumes of one group become unavailable together.
 	Group func(objstore.VolumeID) uint32

@@ -12,9 +12,19 @@ import (
 // Prefetch implements prefetch.Source.
 func (o *OSD) Prefetch(ctx context.Context, pg uint32, ino objstore.Ino) (prefetch.Bundle, error) {
 	request, op := o.meter.Begin(ctx), activity.Op{Volume: ino.Volume()}
-	b, err := read(activity.Uncounted(ctx), o, pg, ino.Volume(), func(v volume.View) (prefetch.Bundle, error) { return prefetch.Select(v, ino) })
+	others, limit := prefetch.Others(ctx), prefetch.MaxBodyBytes
+	if len(others) > 0 {
+		limit = prefetch.MaxBatchBytes
+	}
+	b, err := read(activity.Uncounted(ctx), o, pg, ino.Volume(), func(v volume.View) (prefetch.Bundle, error) {
+		b, err := prefetch.Select(v, ino)
+		if err == nil {
+			b.AddOthers(v, others)
+		}
+		return b, err
+	})
 	if err == nil {
-		b.AddBodies(o.fetchBody)
+		b.AddBodies(limit, o.fetchBody)
 	}
 	for _, f := range b.Files {
 		for _, body := range f.Bodies {

@@ -212,6 +212,7 @@ func (s *Stack) openFS(ctx context.Context, b Backend, opt Options) (err error) 
 		DirSync: opt.DirSync, DirtyMax: s.Memory.Dirty, DirtyPerFile: opt.DirtyPerFile, BodyMax: s.Memory.Bodies,
 		Local: s.uncached, Ahead: opt.Cache.Ahead, Quotas: s.Client.Quotas, Session: b.Session, HoldsLock: s.Client.HoldsLock, Log: opt.Log, Base: ctx,
 		PurgeLockFile: s.Client.PurgeLockFile,
+		LoadFiles:     s.Client.LoadFiles,
 		Group:         func(v objstore.VolumeID) uint32 { return s.Client.Map().Group(v) },
 	}
 	if opt.Cache.Dir != "" {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pillarbox/internal/core/prefetch"
+	"pillarbox/internal/core/rare"
 	"pillarbox/internal/core/retained"
 	"pillarbox/objstore"
 )
@@ -19,7 +20,13 @@ func (c *Client) prefetch(ctx context.Context, dir objstore.Ino) error {
 	if err != nil {
 		return onlyUnavailable(err)
 	}
-	b, err := c.fetchBundle(retained.With(ctx, c.cache.Retained()), dir)
+	if others := c.cache.OtherFolders(dir); len(others) > 0 {
+		rare.Hit(rare.FoldersPrefetched)
+		ctx = prefetch.WithOthers(ctx, others)
+	} else {
+		ctx = retained.With(ctx, c.cache.Retained())
+	}
+	b, err := c.fetchBundle(ctx, dir)
 	if err == nil {
 		c.cache.StoreBundle(q, c.leases.Stream(c.pg(dir)), b)
 	}

@@ -19,7 +19,11 @@ var (
 // Prefetch implements prefetch.Source.
 func (c *Conn) Prefetch(ctx context.Context, pg uint32, ino objstore.Ino) (prefetch.Bundle, error) {
 	offer := retained.From(ctx).OfferBundle(ino)
-	m, err := c.osd().Prefetch(ctx, &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino), Offered: chunksToWire(offer.IDs)})
+	request := &osdv1.InodeRequest{Pg: pg, Ino: uint64(ino), Offered: chunksToWire(offer.IDs)}
+	for _, other := range prefetch.Others(ctx) {
+		request.Others = append(request.Others, uint64(other))
+	}
+	m, err := c.osd().Prefetch(ctx, request)
 	b, err := decode(ctx, c, m, err, func(d *decoder, m *osdv1.Bundle) prefetch.Bundle { return d.bundle(m, ino.Volume()) })
 	if err != nil {
 		return prefetch.Bundle{}, err
@@ -77,12 +81,28 @@ func bundleToWire(b prefetch.Bundle) *osdv1.Bundle {
 func (o *osdService) Prefetch(ctx context.Context, m *osdv1.InodeRequest) (*osdv1.Bundle, error) {
 	var d decoder
 	offered := d.chunks(m.GetOffered(), maxOffered)
+	others := d.othersOf(objstore.Ino(m.GetIno()), m.GetOthers())
 	if d.err != nil {
 		return nil, d.err
 	}
-	b, err := o.of(ctx).Prefetch(ctx, m.GetPg(), objstore.Ino(m.GetIno()))
+	b, err := o.of(ctx).Prefetch(prefetch.WithOthers(ctx, others), m.GetPg(), objstore.Ino(m.GetIno()))
 	retained.OmitBodies(b.Files, offered)
 	return bundleToWire(b), err
+}
+
+// othersOf accepts only inodes of one volume, because the checks of leases and of access cover only that.
+func (d *decoder) othersOf(first objstore.Ino, numbers []uint64) (others []objstore.Ino) {
+	if len(numbers) > prefetch.MaxOthers {
+		d.fail(objstore.Invalid, "%d inodes in one bundle", len(numbers))
+		return nil
+	}
+	for _, n := range numbers {
+		if objstore.Ino(n).Volume() != first.Volume() {
+			d.fail(objstore.Invalid, "inode %v is not in volume %d", objstore.Ino(n), first.Volume())
+		}
+		others = append(others, objstore.Ino(n))
+	}
+	return others
 }
 
 // Prefetch serves only the client's accounts.

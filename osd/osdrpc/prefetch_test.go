@@ -1,6 +1,7 @@
 package osdrpc
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -40,4 +41,21 @@ func FuzzBundle(f *testing.F) {
 			t.Fatalf("%+v came back as %+v: %v", b, again, d.err)
 		}
 	})
+}
+
+func TestBundleRequestNamesOneVolume(t *testing.T) {
+	own := uint64(file(alice))
+	for name, c := range map[string]struct {
+		others []uint64
+		valid  bool
+	}{
+		"the same volume": {[]uint64{own + 1}, true},
+		"another volume":  {[]uint64{own + 1, uint64(file(bob))}, false},
+		"too many":        {slices.Repeat([]uint64{own}, prefetch.MaxOthers+1), false},
+	} {
+		var d decoder
+		if d.othersOf(file(alice), c.others); (d.err == nil) != c.valid {
+			t.Errorf("%s: %v", name, d.err)
+		}
+	}
 }

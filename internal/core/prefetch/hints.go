@@ -1,11 +1,16 @@
 package prefetch
 
-import "context"
+import (
+	"context"
+
+	"pillarbox/objstore"
+)
 
 type (
 	bodiesKey     struct{}
 	backgroundKey struct{}
 	endKey        struct{}
+	othersKey     struct{}
 )
 
 // WithBodies marks a request for the extents of a small file that the caller is about to read.
@@ -33,4 +38,16 @@ func Until(ctx context.Context, end uint64) context.Context {
 func End(ctx context.Context) (end uint64, known bool) {
 	end, known = ctx.Value(endKey{}).(uint64)
 	return end, known
+}
+
+// WithOthers asks Source.Prefetch to add the bundles of up to MaxOthers inodes of the same volume. The
+// source may leave out any of them, and release 0.7 leaves out all.
+func WithOthers(ctx context.Context, inos []objstore.Ino) context.Context {
+	return context.WithValue(ctx, othersKey{}, inos)
+}
+
+// Others returns the inodes that were given to WithOthers.
+func Others(ctx context.Context) []objstore.Ino {
+	inos, _ := ctx.Value(othersKey{}).([]objstore.Ino)
+	return inos
 }

@@ -20,6 +20,11 @@ const (
 	// Span is the length at the start of a file whose extents a File lists.
 	Span = 16 * objstore.ChunkSize
 
+	// A bundle takes the bundles of other inodes until it has reached one of these limits.
+	MaxOthers       = 63
+	MaxBatchBytes   = 1 << 20 // of all bodies
+	maxBatchEntries = 2048
+
 	dirEntries     = 128
 	messageEntries = 32 // a delivery must not fill the cache with the names of old mail
 	maxFiles       = 32
@@ -97,6 +102,40 @@ func Select(v volume.View, ino objstore.Ino) (b Bundle, _ error) {
 	return b, nil
 }
 
+// AddOthers adds the directories and files of other inodes' bundles. It skips an inode that it cannot
+// read, which the client's own request then reports.
+func (b *Bundle) AddOthers(v volume.View, inos []objstore.Ino) {
+	entries, bytes := b.size()
+	for _, ino := range inos {
+		if entries >= maxBatchEntries || bytes >= MaxBatchBytes {
+			return
+		}
+		other, err := Select(v, ino)
+		if err != nil {
+			continue
+		}
+		b.Dirs, b.Files = append(b.Dirs, other.Dirs...), append(b.Files, other.Files...)
+		moreEntries, moreBytes := other.size()
+		entries, bytes = entries+moreEntries, bytes+moreBytes
+	}
+}
+
+// size counts extents as entries, and the bytes of inline data and small bodies.
+func (b *Bundle) size() (entries, bytes int) {
+	for _, d := range b.Dirs {
+		entries += len(d.Entries)
+	}
+	for _, f := range b.Files {
+		entries += len(f.Extents)
+		for _, e := range f.Extents {
+			if e.Kind == objstore.Resident || e.Kind == objstore.Inline {
+				bytes += int(e.Len)
+			}
+		}
+	}
+	return entries, bytes
+}
+
 // readDir leaves a directory with many messages empty.
 func readDir(v volume.View, dir objstore.Ino, limit int) (Dir, error) {
 	names, err := volume.ReadDir(v, dir, 0, messageEntries+1, false)
@@ -119,10 +158,9 @@ func (b *Bundle) addFile(v volume.View, ino objstore.Ino) error {
 	return err
 }
 
-// AddBodies reads small bodies up to MaxBodyBytes. It skips those that it cannot read, which
+// AddBodies reads small bodies up to a number of bytes. It skips those that it cannot read, which
 // the client's own read then repairs or reports.
-func (b *Bundle) AddBodies(read func(objstore.ChunkID) ([]byte, error)) {
-	left := MaxBodyBytes
+func (b *Bundle) AddBodies(left int, read func(objstore.ChunkID) ([]byte, error)) {
 	for i := range b.Files {
 		f := &b.Files[i]
 		for _, e := range f.Extents {

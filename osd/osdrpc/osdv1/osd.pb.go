@@ -445,7 +445,9 @@ type InodeRequest struct {
 	Pg    uint32                 `protobuf:"varint,1,opt,name=pg,proto3" json:"pg,omitempty"`
 	Ino   uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
 	// Only for Prefetch: the bodies whose data the response may omit.
-	Offered       []*ChunkID `protobuf:"bytes,3,rep,name=offered,proto3" json:"offered,omitempty"`
+	Offered []*ChunkID `protobuf:"bytes,3,rep,name=offered,proto3" json:"offered,omitempty"`
+	// Only for Prefetch: more inodes of the volume, whose bundles the response may include.
+	Others        []uint64 `protobuf:"varint,4,rep,packed,name=others,proto3" json:"others,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -497,6 +499,13 @@ func (x *InodeRequest) GetIno() uint64 {
 func (x *InodeRequest) GetOffered() []*ChunkID {
 	if x != nil {
 		return x.Offered
+	}
+	return nil
+}
+
+func (x *InodeRequest) GetOthers() []uint64 {
+	if x != nil {
+		return x.Others
 	}
 	return nil
 }
@@ -9575,11 +9584,12 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x06leader\x18\x02 \x01(\x03R\x06leader\"\x06\n" +
 	"\x04Done\"\x1e\n" +
 	"\fGroupRequest\x12\x0e\n" +
-	"\x02pg\x18\x01 \x01(\rR\x02pg\"e\n" +
+	"\x02pg\x18\x01 \x01(\rR\x02pg\"}\n" +
 	"\fInodeRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x123\n" +
-	"\aoffered\x18\x03 \x03(\v2\x19.pillarbox.osd.v1.ChunkIDR\aoffered\"E\n" +
+	"\aoffered\x18\x03 \x03(\v2\x19.pillarbox.osd.v1.ChunkIDR\aoffered\x12\x16\n" +
+	"\x06others\x18\x04 \x03(\x04R\x06others\"E\n" +
 	"\rLookupRequest\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x10\n" +
 	"\x03dir\x18\x02 \x01(\x04R\x03dir\x12\x12\n" +

@@ -56,9 +56,10 @@ type volumeCache struct {
 	bucket   bucketRecord
 
 	prefetched map[objstore.Ino]struct{} // directories; see StartPrefetch
-	key        []byte                    // wrapped; nil if unknown
-	bundled    bool                      // a bundle has arrived
-	acquired   bool                      // see StartAcquire
+	scan       folderScan
+	key        []byte // wrapped; nil if unknown
+	bundled    bool   // a bundle has arrived
+	acquired   bool   // see StartAcquire
 
 	size        int64  // an upper bound in bytes: replaced and dropped entries still count
 	trimmedSize int64  // size after the last retain

@@ -20,6 +20,43 @@ func (c *Cache) StartPrefetch(dir objstore.Ino) bool {
 	return c.markPrefetched(c.volume(dir.Volume()), dir)
 }
 
+// folderScan counts the prefetches in a row of directories that have one parent.
+type folderScan struct {
+	parent objstore.Ino
+	count  int
+}
+
+// scanStart prefetches in a row show that a program visits all folders, as for IMAP's STATUS or a quota.
+const scanStart = 3
+
+// OtherFolders follows StartPrefetch. During a scan, it returns the directory's siblings that have not been prefetched.
+func (c *Cache) OtherFolders(dir objstore.Ino) (others []objstore.Ino) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	vc := c.leased(dir.Volume())
+	if vc == nil {
+		return nil
+	}
+	parent := vc.attrs[dir].Parent
+	if parent != vc.scan.parent {
+		vc.scan = folderScan{parent: parent}
+	}
+	vc.scan.count++
+	if vc.scan.count < scanStart {
+		return nil
+	}
+	for _, e := range vc.listings[parent].Entries {
+		_, done := vc.prefetched[e.Ino]
+		if e.Type == objstore.ModeDir && !done && e.Ino.Volume() == dir.Volume() {
+			others = append(others, e.Ino)
+		}
+		if len(others) == prefetch.MaxOthers {
+			break
+		}
+	}
+	return others
+}
+
 func (c *Cache) markPrefetched(vc *volumeCache, dir objstore.Ino) (first bool) {
 	if _, done := vc.prefetched[dir]; done {
 		return false
