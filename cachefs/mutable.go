@@ -117,6 +117,9 @@ func (m *mutableFiles) byKind() map[fileKind][]objstore.Ino {
 // IsControlFile reports whether the file is one of a mail server's indexes, UID lists or lock files.
 func (h *Handle) IsControlFile() bool { return h.f.fs.mutable.kind(h.f.ino).isControl() }
 
+// IsMessage reports whether the file was opened by the name of a Maildir or sdbox message.
+func (h *Handle) IsMessage() bool { return h.f.fs.mail.kind(h.f.ino) == message }
+
 // IsMdboxFile reports whether the file was opened by the name of a file with mdbox messages.
 func (h *Handle) IsMdboxFile() bool { return h.f.fs.mutable.kind(h.f.ino) == mdboxData }
 

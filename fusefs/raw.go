@@ -27,6 +27,7 @@ type raw struct {
 	skipOpenDir        atomic.Bool // the kernel can do without OPENDIR
 
 	callers  caller.Processes
+	readers  dovecotReaders
 	guard    *fence.Guard
 	mapLogs  *fence.MapLogs // used on a single node
 	cache    *kernelcache.Cache
