@@ -37,6 +37,7 @@ type FS struct {
 	wg     sync.WaitGroup     // uploads and prefetches
 
 	dirLocks dirLocks
+	sources  copySources
 
 	mutable mutableFiles
 	mail    mutableFiles // see preserve.go; apart, so that messages displace no control file
@@ -198,7 +199,7 @@ func (fs *FS) putChunk(ctx context.Context, ino objstore.Ino, off uint64, data [
 		return id, fmt.Errorf("name a chunk of inode %v: %w", ino, err)
 	}
 	defer fs.slots.take(id.Pool(), fs.opt.Uploads)()
-	if err := fs.store.PutChunk(ctx, id, data); err != nil {
+	if err := fs.store.PutChunk(fs.sources.withMemo(ctx, off, data), id, data); err != nil {
 		return id, fmt.Errorf("store chunk %v: %w", id, err)
 	}
 	fs.keep(id, data)

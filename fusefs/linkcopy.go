@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"pillarbox/cachefs"
 	"pillarbox/fusefs/internal/kernelcache"
 	"pillarbox/internal/core/filecopy"
@@ -39,6 +41,42 @@ func copyForLink(ctx context.Context, fs *cachefs.FS, cache *kernelcache.Cache, 
 	}
 	cache.BeforeHiddenOpen(c.Ino)
 	return filecopy.Unnamed(ctx, fs, src, fs, c.Parent)
+}
+
+// copyForDovecot is copyForLink for Dovecot's link into tmp, which delivers a message to a further recipient or
+// copies it to a shared folder. After objstore.CrossVolume, Dovecot writes a copy itself. That is cheaper for a small message.
+func copyForDovecot(ctx context.Context, fs *cachefs.FS, cache *kernelcache.Cache, uid uint32, c objstore.Link) (*cachefs.Handle, error) {
+	src, err := fs.GetAttr(ctx, c.Ino)
+	if err != nil {
+		return nil, err
+	}
+	isOwnMessage := src.IsRegular() && src.Nlink > 0 && src.Uid == uid // the copy keeps the owner
+	if !isOwnMessage || src.Size < minDovecotCopy {
+		return nil, objstore.CrossVolume
+	}
+	cache.BeforeHiddenOpen(c.Ino)
+	data, err := fs.CopySource(ctx, src)
+	if err != nil || data == nil { // Dovecot's own read reports the error
+		return nil, objstore.CrossVolume
+	}
+	return filecopy.FromMemory(ctx, fs, src, data, c.Parent)
+}
+
+// minDovecotCopy is the size from which a message's writes cost more than the further commit of a copy.
+const minDovecotCopy = 256 << 10
+
+// copyAcrossAccounts chooses between copyForLink and copyForDovecot.
+func (r *raw) copyAcrossAccounts(ctx context.Context, by fuse.Caller, c objstore.Link) (*cachefs.Handle, error) {
+	if maildir.BeginsLikeMessage(c.Name) && maildir.IsIncomingName(c.Name) {
+		dir, err := r.fs.NameAmong(ctx, c.Parent, "tmp")
+		if err != nil {
+			return nil, err
+		}
+		if dir != "" && r.callers.Identify(by.Pid).IsDovecot() {
+			return copyForDovecot(ctx, r.fs, r.cache, by.Uid, c)
+		}
+	}
+	return copyForLink(ctx, r.fs, r.cache, c)
 }
 
 // untilKilled returns a context that ends if a signal kills the caller. Other signals must not

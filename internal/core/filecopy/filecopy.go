@@ -16,13 +16,32 @@ import (
 // attributes. The copy is durable and has no name, so nobody sees a partial file. The caller
 // links it and then releases the handle. A copy that is released without a name is purged.
 func Unnamed(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cachefs.FS, dir objstore.Ino) (*cachefs.Handle, error) {
+	return create(ctx, from, src, to, dir, func(out *cachefs.Handle) error { return copyData(ctx, from, src, out) })
+}
+
+// FromMemory is Unnamed within one store, for a caller that has the contents of src.
+func FromMemory(ctx context.Context, fs *cachefs.FS, src objstore.Attr, data []byte, dir objstore.Ino) (*cachefs.Handle, error) {
+	return create(ctx, fs, src, fs, dir, func(out *cachefs.Handle) error {
+		for off := 0; off < len(data); off += objstore.ChunkSize {
+			if _, err := out.Write(ctx, data[off:min(len(data), off+objstore.ChunkSize)], uint64(off), cachefs.WriteOptions{}); err != nil {
+				return err
+			}
+		}
+		return ctx.Err()
+	})
+}
+
+func create(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cachefs.FS, dir objstore.Ino, fill func(*cachefs.Handle) error) (*cachefs.Handle, error) {
 	_, out, err := to.Create(ctx, objstore.Create{Parent: dir, Mode: src.Mode, Uid: src.Uid, Gid: src.Gid})
 	if err != nil {
 		return nil, err
 	}
-	err = copyData(ctx, from, src, out)
+	err = fill(out)
+	if err == nil && src.HasXattr {
+		err = copyXattrs(ctx, from, src, to, out.Ino())
+	}
 	if err == nil {
-		err = copyAttrs(ctx, from, src, to, out.Ino())
+		err = copyAttrs(ctx, src, to, out.Ino())
 	}
 	if err == nil {
 		err = out.Fsync(ctx)
@@ -70,7 +89,7 @@ func (o Opened) NextData(ctx context.Context, _ objstore.Ino, off uint64) (start
 	return start, end - start, err
 }
 
-func copyAttrs(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cachefs.FS, dst objstore.Ino) error {
+func copyXattrs(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cachefs.FS, dst objstore.Ino) error {
 	names, err := from.ListXattr(ctx, src.Ino)
 	if err != nil {
 		return err
@@ -87,8 +106,12 @@ func copyAttrs(ctx context.Context, from *cachefs.FS, src objstore.Attr, to *cac
 			return err
 		}
 	}
+	return nil
+}
+
+func copyAttrs(ctx context.Context, src objstore.Attr, to *cachefs.FS, dst objstore.Ino) error {
 	// A set-group-ID directory gives the copy its own group. Changing only the group would clear set-ID bits.
-	_, err = to.SetAttr(ctx, objstore.SetAttr{
+	_, err := to.SetAttr(ctx, objstore.SetAttr{
 		Ino: dst, Set: objstore.SetGid | objstore.SetMode | objstore.SetMtime | objstore.SetSize,
 		Gid: src.Gid, Mode: src.Mode &^ objstore.ModeType, Mtime: src.Mtime, Size: src.Size,
 	}, false, cachefs.Caller{})

@@ -89,7 +89,7 @@ func (s *Store) Put(ctx context.Context, m *objstore.Map, id objstore.ChunkID, d
 	if p == nil {
 		return fmt.Errorf("put chunk %v: pool %d was removed: %w", id, id.Pool(), objstore.Unavailable)
 	}
-	encoded, err := s.encode(m, p, id, data)
+	encoded, err := s.encode(ctx, m, p, id, data)
 	if err == nil {
 		err = newWrite(s, id, encoded).run(ctx)
 	}

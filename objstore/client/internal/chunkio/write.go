@@ -209,7 +209,7 @@ func (w *write) finish(err error) {
 		}
 	}
 	w.unref()
-	if allReceived := !w.failed && !w.anySending(); allReceived && w.chunk.blockList {
+	if allReceived := !w.failed && !w.anySending(); allReceived && w.chunk.blockList && !w.chunk.shared {
 		w.store.lists.put(w.chunk.shards[0])
 	}
 }
