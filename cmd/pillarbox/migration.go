@@ -227,6 +227,9 @@ func migrationText(r *migration.Report, dryRun bool) (text string) {
 	case r.Accounts+r.MovedBefore == 0:
 		return text
 	case dryRun:
+		if r.HardLinkBytes > 0 {
+			text += fmt.Sprintf("note: hard links between accounts become copies, which take %s more than on the old disks; the total includes them\n", formatSize(r.HardLinkBytes))
+		}
 		return text + fmt.Sprintf("to move: %s, %s; moved earlier: %d\n", plural.Count(r.Accounts, "account", "accounts"), formatSize(r.Bytes), r.MovedBefore)
 	}
 	return text + fmt.Sprintf("moved: %s; moved earlier: %d; longest pause: %.1f s\n", plural.Count(r.Moved, "account", "accounts"), r.MovedBefore, r.LongestPause)

@@ -78,6 +78,9 @@ type Report struct {
 	Failures     []string `json:"failures,omitempty"`
 	Notices      []string `json:"notices,omitempty"`
 
+	// HardLinkBytes is the size of the further copies that hard links between accounts become. Bytes includes it. Only a dry run sets it.
+	HardLinkBytes int64 `json:"hard_link_bytes,omitempty"`
+
 	Renamed   int      `json:"renamed,omitempty"`
 	Deleted   int      `json:"deleted,omitempty"`
 	Remaining []string `json:"remaining,omitempty"` // on the old disks, each with its remedy
@@ -90,11 +93,12 @@ type Report struct {
 type migration struct {
 	Options
 	tree
-	records records
-	history history
-	limiter *rate.Limiter
-	failed  map[string]bool // by account
-	queue   []*earlyCopy
+	records     records
+	history     history
+	linkedFiles *sharedFiles // nil unless this is a dry run
+	limiter     *rate.Limiter
+	failed      map[string]bool // by account
+	queue       []*earlyCopy
 
 	servers    []*server
 	unexamined bool // see unsure

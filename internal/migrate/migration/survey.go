@@ -35,6 +35,7 @@ func (m *migration) checkSite(ctx context.Context) error {
 	}
 	m.checkOutageFilter(ctx)
 	if r.Obstacles = append(r.Obstacles, eximObstacles(ctx, m.Src)...); m.DryRun {
+		m.linkedFiles = new(sharedFiles)
 		return nil
 	}
 	return m.refusal()
@@ -175,7 +176,10 @@ func (m *migration) surveyAccount(ctx context.Context, account string) error {
 	}
 	r := &m.report
 	r.Accounts++
-	r.Bytes += max(0, m.sizeOf(ctx, account, dir)-m.sizeOf(ctx, "", stageOf(m.to(account))))
+	r.Bytes += max(0, m.sizeOf(ctx, account, dir, m.linkedFiles)-m.sizeOf(ctx, "", stageOf(m.to(account)), nil))
+	if m.linkedFiles != nil {
+		r.HardLinkBytes = m.linkedFiles.extra
+	}
 	m.Progress(fmt.Sprintf("counting the mail (accounts: %d)", r.Accounts), 0, 0)
 	return nil
 }
@@ -189,18 +193,22 @@ func (m *migration) refusal() error {
 
 // sizeOf counts each file of a directory once, and the directories that will move into an account.
 // It ignores errors, which the copy reports.
-func (m *migration) sizeOf(ctx context.Context, account, dir string) (bytes int64) {
+func (m *migration) sizeOf(ctx context.Context, account, dir string, shared *sharedFiles) (bytes int64) {
 	counted := map[uint64]bool{}
 	_ = walkCurrent(dir, func(path string, d fs.DirEntry) error {
 		var st unix.Stat_t
-		if d.Type().IsRegular() && unix.Lstat(path, &st) == nil && !counted[st.Ino] {
-			if bytes += st.Size; st.Nlink > 1 {
+		if d.Type().IsRegular() && unix.Lstat(path, &st) == nil {
+			if !counted[st.Ino] {
+				bytes += st.Size
+			}
+			if st.Nlink > 1 {
+				shared.note(&st, !counted[st.Ino])
 				counted[st.Ino] = true
 			}
 		}
 		if d.Type() == fs.ModeSymlink && account != "" && d.Name() != maildir.DboxAltLink && !m.Back {
 			if linked := resolve(path); m.mayFollow(ctx, account, linked) {
-				bytes += m.sizeOf(ctx, "", linked)
+				bytes += m.sizeOf(ctx, "", linked, shared)
 			}
 		}
 		return m.pace(ctx, 0)
