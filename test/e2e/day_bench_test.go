@@ -107,7 +107,7 @@ func startDaySite(t *testing.T, program string) *daySite {
 	}
 	c.AwaitHealth("mon")
 	for i, name := range coldHostNames {
-		s.sites[i] = &site{base: newBase(t), mail: c.Mount(name), dovecotHost: name}
+		s.sites[i] = &site{base: newBase(t), mail: c.Mount(name), dovecotHost: name, dovecotSettings: quotaLimit}
 		s.dovecots[i] = startDovecot(t, s.sites[i])
 	}
 	return s
@@ -131,7 +131,7 @@ func (s *daySite) counters(t *testing.T) (c dayCost) {
 func (s *daySite) measure(t *testing.T, job dayJob) (c dayCost) {
 	finished := t.Run(job.name, func(t *testing.T) { // its cleanups end the job's sessions
 		work := job.prepare(s, t)
-		time.Sleep(flushWait)
+		time.Sleep(*dayRest)
 		rested := s.counters(t)
 		time.Sleep(deferredWork)
 		before, began := s.counters(t), time.Now()

@@ -27,6 +27,7 @@ var (
 	featureSize   = flag.Int("feature-size", 400, "accounts in the larger run of TestBenchFeatures")
 	featureFilter = flag.String("feature-jobs", "", "a regular expression that selects jobs")
 	dayRepeats    = flag.Int("day-rounds", 3, "runs of each job in the part day of TestBenchFeatures")
+	dayRest       = flag.Duration("day-rest", flushWait, "the pause before each of those runs, in which the OSDs finish its preparation")
 )
 
 const (

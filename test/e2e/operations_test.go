@@ -121,6 +121,9 @@ func hexMessage(n int) []byte {
 	return text
 }
 
+// quotaLimit completes the manual's quota settings. Without a limit, Dovecot does not count the mail in a delivery.
+const quotaLimit = "plugin {\n  quota_rule = *:storage=100G\n}\n"
+
 // flushWait is long enough for each OSD to flush its changes to its database.
 const flushWait = 6 * time.Second
 
