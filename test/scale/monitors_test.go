@@ -43,7 +43,7 @@ type controlPlane struct {
 	members  []*process // the OSDs by ID, then the mounts; nil while stopped
 }
 
-// TestMonitors prints the table of the monitors' costs in docs/reference/performance.md.
+// TestMonitors prints the table of the monitors' costs in docs/design/benchmarks.md.
 func TestMonitors(t *testing.T) {
 	if *osdCount < racks || *mountCount < 1 {
 		t.Fatalf("-osds must be at least %d, and -mounts at least 1", racks)
