@@ -88,7 +88,7 @@ var codes = []section{
 			singleNode: "Enlarge the file system, purge the trash or delete mail.",
 		}, {
 			code: HoldSpaceLow, severity: Warn,
-			advice: "[Held mail](../guides/restore.md#legal-hold), which is never evicted, is filling an OSD. Add space.",
+			advice: "[Held mail](../guides/holds.md), which is never evicted, is filling an OSD. Add space.",
 		}, {
 			code: TrashEvicted, severity: Warn,
 			advice: "In the last hour, mail left the trash early. `pillarbox health detail` names the accounts that lost it first, " +
