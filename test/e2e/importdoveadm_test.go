@@ -299,11 +299,13 @@ func TestImportOfSiteTestsKeys(t *testing.T) {
 			if exists(u.home) {
 				t.Fatal("the refused import has created the home")
 			}
+			withOneKey := u
 			u.dovecot = startDovecot(t, &site{base: newBase(t), mail: s.mail, dovecotSettings: storage + keys("2", "old") + keys("", "new")})
 			u.importInto(t, false, "copied: ", src, filepath.Dir(u.home))
 			if texts := u.doveadm(t, "fetch", "-u", u.name, "body", "all"); !strings.Contains(texts, "text of old") || !strings.Contains(texts, "text of new") {
 				t.Errorf("Dovecot shows:\n%s", texts)
 			}
+			withOneKey.importInto(t, true, "keys: Private key not available;", src, filepath.Dir(u.home))
 		})
 	}
 }

@@ -32,6 +32,7 @@ type copyCheck struct {
 
 	account  string           // of the last entry; the walk finishes one before the next
 	user     *dovecot.Mailbox // nil if the account needs no further look
+	hasFile  bool             // checkText has seen one of the account
 	keys     map[string]bool  // of mail_crypt, which Dovecot has shown to have for this user
 	untested []Notice         // they come last, so that they hide no other obstacle
 	unserved []string         // the accounts in which Dovecot does not look for mail
@@ -72,7 +73,7 @@ func (c *copyCheck) enter(ctx context.Context, account string) (err error) {
 	if account == c.account {
 		return nil
 	}
-	c.account, c.user, c.keys = account, nil, map[string]bool{}
+	c.account, c.user, c.hasFile, c.keys = account, nil, false, map[string]bool{}
 	if account == "" {
 		return nil
 	}
@@ -196,11 +197,21 @@ func canRead(m *dovecot.Mailbox, st *unix.Stat_t) bool {
 	return st.Uid == m.UID || asGroup || st.Mode&unix.S_IROTH != 0
 }
 
-// checkText compares the encryption and the compression of a file with Dovecot's plugins and keys. An earlier
-// run has checked its own copies. A dry run checks those too, because Dovecot may serve the store only now.
-func (c *copyCheck) checkText(ctx context.Context, e *entry) error {
+// isChecked reports whether an earlier run has looked at a file's text. Dovecot may have served the old disk then, so a
+// dry run and a user with mail_crypt need all files again, and any other account its first. That keeps the last pass short.
+func (c *copyCheck) isChecked(e *entry) bool {
+	isFirst := !c.hasFile
+	c.hasFile = true
+	if isFirst || c.opt.DryRun || c.user.Decrypts {
+		return false
+	}
 	rec, known := c.journal.file(e.rel)
-	if isCopied := known && rec.size == e.st.Size && rec.mtime == mtimeOf(&e.st); isCopied && !c.opt.DryRun {
+	return known && rec.size == e.st.Size && rec.mtime == mtimeOf(&e.st)
+}
+
+// checkText compares the encryption and the compression of a file with Dovecot's plugins and keys.
+func (c *copyCheck) checkText(ctx context.Context, e *entry) error {
+	if c.isChecked(e) {
 		return nil
 	}
 	head := firstMessage(e)
