@@ -291,7 +291,11 @@ func (r rolledBack) text(dryRun bool) string {
 	if r.hasFailed() {
 		outcome = verb("not reach", "did not reach")
 	}
-	fmt.Fprintf(&text, "%s the state of %s\nmessages returned: %d, moved back: %d, flags reverted: %d, newer and kept: %d\n",
-		outcome, formatTime(r.Reached), returned, r.count(rewind.Moved), r.count(rewind.Flagged), r.count(rewind.Kept))
+	state := "the state of " + formatTime(r.Reached)
+	if r.Reached.IsZero() { // no account has got that far
+		state = "the earlier state"
+	}
+	fmt.Fprintf(&text, "%s %s\nmessages returned: %d, moved back: %d, flags reverted: %d, newer and kept: %d\n",
+		outcome, state, returned, r.count(rewind.Moved), r.count(rewind.Flagged), r.count(rewind.Kept))
 	return text.String()
 }

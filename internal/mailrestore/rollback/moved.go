@@ -29,7 +29,7 @@ func (a *Account) checkMoves(ctx context.Context, live mailmerge.Changes) error 
 		a.Result.add(snapshot.Change{Action: snapshot.Unverified, Path: a.Snapshot.Path, Error: fmt.Sprintf(format, a.pathOf(ctx, move.Other), when)})
 	}
 	report(live.MovedOut, earlier.MovedOut, "a program has moved files from it to other accounts, last to %s at %s; delete the copies there")
-	report(live.MovedIn, earlier.MovedIn, "a program has moved files of other accounts into it, last from %s at %s; delete those among the kept messages")
+	report(live.MovedIn, earlier.MovedIn, "a program has moved files of other accounts into it, last from %s at %s; they are listed as kept, beside its own newer mail, so find and delete them")
 	return nil
 }
 
