@@ -116,6 +116,9 @@ func (s *Store) statTrashed(ctx context.Context, ino objstore.Ino) (inode merge.
 			return inode, err
 		}
 		inode.Owner = &owner
+		if inode.BucketOwner, err = (direct.Source{FS: s.FS}).BucketOwner(ctx, ino.Volume()); err != nil {
+			return inode, err
+		}
 	}
 	if inode.Changes, err = (direct.Source{FS: s.FS}).Changes(ctx, inode.Attr); err != nil {
 		return inode, err

@@ -3,6 +3,7 @@ package direct
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -67,9 +68,18 @@ func (s Source) NextData(ctx context.Context, ino objstore.Ino, off uint64) (sta
 
 // CopyXattrs leaves out the attributes that belong to the store.
 func (s Source) CopyXattrs(ctx context.Context, from objstore.Ino, to mailmerge.Inode) error {
+	return s.copyXattrs(ctx, from, to, func(name string) bool { return !strings.HasPrefix(strings.TrimPrefix(name, "trusted."), "pillarbox.") })
+}
+
+// CopyGatewayAttrs copies the metadata, tags and versions of S3 and Swift. Other file systems may have no room for them.
+func (s Source) CopyGatewayAttrs(ctx context.Context, from objstore.Ino, to mailmerge.Inode) error {
+	return s.copyXattrs(ctx, from, to, objstore.IsGatewayAttr)
+}
+
+func (s Source) copyXattrs(ctx context.Context, from objstore.Ino, to mailmerge.Inode, wanted func(name string) bool) error {
 	names, err := s.FS.ListXattr(ctx, from)
 	for _, name := range names {
-		if strings.HasPrefix(strings.TrimPrefix(name, "trusted."), "pillarbox.") {
+		if !wanted(name) {
 			continue
 		}
 		value, err := s.FS.GetXattr(ctx, from, name)
@@ -86,6 +96,24 @@ func (s Source) CopyXattrs(ctx context.Context, from objstore.Ino, to mailmerge.
 // Encrypted implements mailmerge.Source.
 func (s Source) Encrypted(ctx context.Context, vol objstore.VolumeID) (bool, error) {
 	return s.FS.Encrypted(ctx, vol)
+}
+
+// BucketOwner implements mailmerge.Source.
+func (s Source) BucketOwner(ctx context.Context, vol objstore.VolumeID) (string, error) {
+	value, err := s.FS.GetXattr(ctx, objstore.VolumeRoot(vol), objstore.S3BucketAttr)
+	if errors.Is(err, objstore.NoAttr) {
+		return "", nil
+	}
+	var record struct {
+		Owner string `json:"owner"`
+	}
+	if err == nil {
+		err = json.Unmarshal(value, &record)
+	}
+	if err != nil {
+		return "", fmt.Errorf("read the owner of bucket %d: %w", vol, err)
+	}
+	return record.Owner, nil
 }
 
 // Quota returns the limit that is set on an account or a domain, or zero.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 
@@ -19,6 +20,8 @@ type Source interface {
 	// CopyXattrs copies the extended attributes that a restored file or directory keeps.
 	CopyXattrs(ctx context.Context, from objstore.Ino, to Inode) error
 	Encrypted(ctx context.Context, vol objstore.VolumeID) (bool, error)
+	// BucketOwner returns the S3 user who has created a volume as a bucket, or "".
+	BucketOwner(ctx context.Context, vol objstore.VolumeID) (string, error)
 }
 
 // Changes are the store's records about an inode that a rollback needs.
@@ -36,6 +39,15 @@ var ErrDamaged = errors.New("its data is missing or damaged")
 // IsDamaged tells the loss of a file from an outage.
 func IsDamaged(err error) bool {
 	return errors.Is(err, ErrDamaged) || errors.Is(err, objstore.Corrupt) && !errors.Is(err, objstore.Unavailable)
+}
+
+// RefuseBucket precedes the creation of a volume's top directory. Through a mount, that would be no bucket, and have no owner.
+func RefuseBucket(ctx context.Context, from Source, vol objstore.VolumeID, path string) error {
+	owner, err := from.BucketOwner(ctx, vol)
+	if err != nil || owner == "" {
+		return err
+	}
+	return fmt.Errorf("%q was a bucket of the S3 user %q; create it again through S3 as that user, with its settings, and repeat the command with --same-owner", path, owner)
 }
 
 // ErrNotEncrypted keeps encrypted mail from being stored as plain text.

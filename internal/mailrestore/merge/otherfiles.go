@@ -22,7 +22,7 @@ const folderFiles = maildir.FolderMarker | maildir.Subscriptions | maildir.Attri
 // redirect mail, and an old journal can damage a database. It also returns the directories
 // that only those files need.
 func (r *Restore) withoutOthers(ctx context.Context, t *Tree, files []*File) (rest []*File, unneeded map[*Dir]bool) {
-	if r.AllFiles || !r.Live.Exists(t.Top.Path, ".") || r.Live.IsClosed(t.Top.Path) || !t.isMailAccount(r.Live) {
+	if r.AllFiles || !r.Live.Exists(t.Top.Path, ".") || r.Live.IsClosed(t.Top.Path) || !t.isMailAccount(ctx, r.Live) {
 		return files, nil
 	}
 	unneeded = map[*Dir]bool{}
@@ -59,7 +59,11 @@ func marksMailUser(name string) bool {
 }
 
 // isMailAccount tells a mail user's home from a bucket or a directory of images.
-func (t *Tree) isMailAccount(live *Probe) bool {
+func (t *Tree) isMailAccount(ctx context.Context, live *Probe) bool {
+	owner, _ := t.From.BucketOwner(ctx, t.Volume) // after an error, the names decide, and the result lists each omitted file
+	if mayBeDomain := strings.Contains(filepath.Base(t.Top.Path), "."); owner != "" && !mayBeDomain {
+		return false
+	}
 	if slices.ContainsFunc(t.Files, func(f *File) bool { return f.IsMessage() || marksMailUser(f.Name) }) {
 		return true
 	}

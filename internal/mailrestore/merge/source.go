@@ -53,6 +53,8 @@ type Inode struct {
 
 	mailmerge.Changes
 
+	BucketOwner string `json:",omitempty"` // see mailmerge.Source
+
 	// Owner describes the top of an account, without its path.
 	Owner *mailmerge.Owner `json:",omitempty"`
 }
@@ -101,4 +103,9 @@ func (c *contents) Encrypted(ctx context.Context, vol objstore.VolumeID) (bool, 
 	}
 	c.encrypted.Store(vol, root.Key != nil)
 	return root.Key != nil, nil
+}
+
+func (c *contents) BucketOwner(ctx context.Context, vol objstore.VolumeID) (string, error) {
+	root, err := c.Stat(ctx, objstore.VolumeRoot(vol))
+	return root.BucketOwner, err
 }

@@ -131,6 +131,8 @@ func (*localFiles) CopyXattrs(context.Context, objstore.Ino, mailmerge.Inode) er
 
 func (*localFiles) Encrypted(context.Context, objstore.VolumeID) (bool, error) { return false, nil }
 
+func (*localFiles) BucketOwner(context.Context, objstore.VolumeID) (string, error) { return "", nil }
+
 func (*localFiles) Prefetch(context.Context, []objstore.Ino) error { return nil }
 
 func (l *localFiles) Read(_ context.Context, ino objstore.Ino, off, length uint64) ([]byte, error) {

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"pillarbox/internal/host/reach"
 	"pillarbox/internal/mailrestore/lockfile"
 	"pillarbox/objstore"
@@ -60,7 +62,13 @@ func (t Target) Unfinished() bool {
 		return true
 	}
 	createdButUnmarked := st.Mode().Perm() == ClosedMode.Perm() && isOwn(t.Dir) && t.Check() == nil
-	return createdButUnmarked
+	return createdButUnmarked && !isBucket(t.Dir)
+}
+
+// isBucket reports whether the gateway has created a directory. A new bucket has the owner and mode of a new copy.
+func isBucket(dir string) bool {
+	_, err := unix.Lgetxattr(dir, objstore.S3BucketAttr, nil)
+	return err == nil
 }
 
 // ErrNotEmpty is the error of Check for a directory with other contents.

@@ -339,6 +339,9 @@ func (m *merger) wholeAccount(ctx context.Context, rd *reader, s *snapshot.Snaps
 	} else if !mountpoint.Within(s.Path, m.Mount.Path) {
 		return fault.Usage.Errorf("the account %q is missing or partly restored; give that path to restore the whole account", s.Path)
 	}
+	if err := mailmerge.RefuseBucket(ctx, s, s.Top.Volume(), s.Path); err != nil {
+		return err
+	}
 	size, mail := c.Whole()
 	need := size
 	if rd.target(s.Top, s.Path).Interrupted() { // the first run has checked the whole, and a part counts as used by now

@@ -1,0 +1,39 @@
+package s3
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"pillarbox/test/harness"
+)
+
+// TestRestoreOfBucket has objects that look like a mailbox. Only their records let the owner read them.
+func TestRestoreOfBucket(t *testing.T) {
+	s := newSite(t)
+	backups, keys, bucket := t.TempDir(), t.TempDir()+"/keys", s.node.Mount+"/objects"
+	objects := []string{"alice/Maildir/cur/1799.M1P1.h:2,", "alice/mailboxes/inbox/1"}
+	s.aws("s3", "mb", "s3://objects")
+	for _, key := range objects {
+		s.aws("s3api", "put-object", "--bucket=objects", "--key", key, "--metadata=guid=g1", "--body", s.write("body", []byte("Subject: x\n\ntext\n")))
+	}
+	harness.Run(t, "key", "create", "--key-file", keys)
+	harness.Run(t, "backup", "--key-file", keys, "--to", backups, s.node.Mount)
+	for _, command := range [][]string{{"restore", "--key-file", keys, "--from", backups, bucket}, {"trash", "restore", "--since=1h", bucket}} {
+		if err := os.RemoveAll(bucket); err != nil {
+			t.Fatal(err)
+		}
+		out, err := exec.Command(harness.Binary(t), command...).CombinedOutput()
+		if _, missing := os.Stat(bucket); err == nil || missing == nil || !strings.Contains(string(out), "create it again through S3") {
+			t.Fatalf("%s without the bucket: %v, and its directory: %v\n%s", command[0], err, missing, out)
+		}
+		s.aws("s3", "mb", "s3://objects")
+		harness.Run(t, append(command, "--same-owner")...)
+		for _, key := range objects {
+			if head := s.aws("s3api", "head-object", "--bucket=objects", "--key", key); !strings.Contains(head, `"guid": "g1"`) {
+				t.Errorf("after %s, %s has:\n%s", command[0], key, head)
+			}
+		}
+	}
+}
