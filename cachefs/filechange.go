@@ -7,8 +7,11 @@ import (
 )
 
 // PutFile durably stores a file of up to objstore.ResidentMax bytes, and fills in c.Body and c.Ino.
-// It takes one request, or two in an encrypted volume.
+// It takes one request, or two in an encrypted volume. With c.Filled, it takes the open file c.Ino instead of data.
 func PutFile(ctx context.Context, fs *FS, c objstore.PutFile, data []byte) (r objstore.Result, err error) {
+	if c.Filled > 0 {
+		return putFilled(ctx, fs, c)
+	}
 	if len(data) > 0 {
 		body := objstore.Extent{Len: uint32(len(data)), Kind: objstore.Resident, Data: data}
 		if len(data) <= tinyFile {
@@ -25,6 +28,27 @@ func PutFile(ctx context.Context, fs *FS, c objstore.PutFile, data []byte) (r ob
 	}
 	fs.noteNewName(r.Dir, c.Path.Name(), r.Attr.Ino)
 	fs.keepResident(c.Write(), objstore.Committed, r)
+	return r, nil
+}
+
+// putFilled commits the file's buffered writes with its name, as Link does.
+func putFilled(ctx context.Context, fs *FS, c objstore.PutFile) (objstore.Result, error) {
+	f, err := fs.acquire(c.Ino)
+	if err != nil {
+		return objstore.Result{}, err
+	}
+	defer fs.release(f)
+	if err := f.flush(ctx, objstore.Ordered); err != nil {
+		return objstore.Result{}, err
+	}
+	r, err := applyFileChange(ctx, fs, c)
+	if err != nil {
+		return r, err
+	}
+	fs.noteNewName(r.Dir, c.Path.Name(), c.Ino)
+	fs.levels.named.set(c.Ino, true)
+	fs.table.setOrphan(c.Ino, false)
+	f.changedElsewhere() // the change has set its mtime
 	return r, nil
 }
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// PutFile and RemoveFile store and remove a small file in one request. The client reads nothing
+// PutFile and RemoveFile store and remove a file in one request. The client reads nothing
 // first. It states what it assumes, and the leader checks that in the same atomic change.
 // A failed assumption is the error Exist or NotFound, and changes nothing. The client then takes
 // the ordinary steps, which find the cause. A leader of 0.7 refuses both changes with Unsupported.
@@ -67,9 +67,11 @@ const (
 // PutFile creates a complete file under a name. Exist, NotFound, Invalid, TooBig.
 type PutFile struct {
 	Path FilePath
-	// Ino is 0, or an empty file without a name that takes the place of a new inode.
-	// An encrypted body needs one, because it is bound to its inode number.
+	// Ino is 0, or a file without a name that takes the place of a new inode. An encrypted
+	// body needs one, because it is bound to its inode number.
 	Ino Ino
+	// Filled is the size of Ino. If it is not 0, the file keeps its contents, and Body must be empty.
+	Filled uint64
 
 	Mode     uint32 // permission bits
 	SetOwner bool   // otherwise the file gets the owner and group of its directory

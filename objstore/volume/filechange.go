@@ -10,14 +10,14 @@ import (
 var errAssumption = fmt.Errorf("the path is not as the client assumed: %w", objstore.Exist)
 
 func putFile(t *tx, c objstore.PutFile) (res objstore.Result, err error) {
-	if len(c.Body) > 1 || len(c.Body) == 1 && !isWholeBody(c.Body[0]) {
+	if !hasValidContents(c) {
 		return res, objstore.Invalid
 	}
 	at, err := findFile(t, c.Path)
 	if err != nil {
 		return res, err
 	}
-	in, err := emptyFile(t, c.Ino)
+	in, err := unnamedFile(t, c.Ino, c.Filled)
 	if err != nil {
 		return res, err
 	}
@@ -48,12 +48,19 @@ func putFile(t *tx, c objstore.PutFile) (res objstore.Result, err error) {
 	return res, nil
 }
 
-func isWholeBody(e objstore.Extent) bool {
+func hasValidContents(c objstore.PutFile) bool {
+	switch {
+	case c.Filled > 0:
+		return c.Ino != 0 && len(c.Body) == 0
+	case len(c.Body) != 1:
+		return len(c.Body) == 0
+	}
+	e := c.Body[0]
 	return e.Off == 0 && (e.Kind == objstore.Inline || e.Kind == objstore.Resident)
 }
 
-// emptyFile returns a new inode, or takes the orphan that the client has created.
-func emptyFile(t *tx, ino objstore.Ino) (*inode, error) {
+// unnamedFile returns a new inode, or takes the orphan that the client has created.
+func unnamedFile(t *tx, ino objstore.Ino, size uint64) (*inode, error) {
 	if ino == 0 {
 		return t.newInode()
 	}
@@ -65,8 +72,8 @@ func emptyFile(t *tx, ino objstore.Ino) (*inode, error) {
 		return nil, err
 	}
 	unnamed := in.Nlink == 0 && in.trashRefs == 0
-	empty := in.IsRegular() && in.Size == 0 && !in.HasXattr
-	if !unnamed || !empty {
+	asAssumed := in.IsRegular() && in.Size == size && !in.HasXattr
+	if !unnamed || !asAssumed {
 		return nil, objstore.Invalid
 	}
 	t.del(t.inoKey(kOrphan, ino))

@@ -71,6 +71,22 @@ func TestPutAndRemoveFile(t *testing.T) {
 	mustBeConsistent(s)
 }
 
+func TestPutFilledFile(t *testing.T) {
+	s := newStore(t, 1)
+	put := upload(pathTo("a"), 1000, "")
+	put.Ino = s.file(bucketTop, "")
+	write := put.Write()
+	put.Filled, put.Body = 1000, nil
+	s.fails(put, objstore.Invalid) // the write was lost
+	s.must(write)
+	if r := s.must(put); r.Attr.Size != 1000 || r.Attr.Nlink != 1 || s.lookup(bucketTop, "a").Ino != put.Ino {
+		t.Errorf("stored %+v", r)
+	}
+	mustBeConsistent(s)
+	put.Ino = 0
+	s.fails(put, objstore.Invalid)
+}
+
 func TestFileChangesCheckAssumptions(t *testing.T) {
 	s := newStore(t, 1)
 	record := []byte(`{"owner":"alice"}`)

@@ -8,14 +8,14 @@ import (
 func putFileToWire(c objstore.PutFile) *osdv1.PutFile {
 	return &osdv1.PutFile{
 		Path: filePathToWire(c.Path), Ino: uint64(c.Ino), Mode: c.Mode, SetOwner: c.SetOwner, Uid: c.Uid, Gid: c.Gid,
-		Mtime: c.Mtime, Body: extentsToWire(c.Body), Record: c.Record,
+		Mtime: c.Mtime, Body: extentsToWire(c.Body), Record: c.Record, Filled: c.Filled,
 	}
 }
 
 func (d *decoder) putFile(m *osdv1.PutFile) objstore.PutFile {
 	return objstore.PutFile{
 		Path: d.filePath(m.GetPath()), Ino: objstore.Ino(m.GetIno()), Mode: m.GetMode(), SetOwner: m.GetSetOwner(), Uid: m.GetUid(), Gid: m.GetGid(),
-		Mtime: m.GetMtime(), Body: d.extents(m.GetBody()), Record: d.value(m.GetRecord()),
+		Mtime: m.GetMtime(), Body: d.extents(m.GetBody()), Record: d.value(m.GetRecord()), Filled: m.GetFilled(),
 	}
 }
 

@@ -145,6 +145,7 @@ func TestSmallObjectsSpareMail(t *testing.T) {
 		for _, bucket := range []string{"plain", "dotted.example"} {
 			for _, key := range []string{"box/cur/1", "box/cur/2", "box/other/1", "box/1", "dbox/storage/m.1", "named/Maildir/1", "mbox"} {
 				d.fails("put "+bucket+"/"+key, u.put(bucket, key, "x"), "AccessDenied")
+				d.fails("put more in "+bucket+"/"+key, u.put(bucket, key, strings.Repeat("x", 100_000)), "AccessDenied")
 				d.must(u.remove(bucket, key))
 			}
 			d.must(u.put(bucket, "beside", "x"))

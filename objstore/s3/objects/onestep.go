@@ -77,7 +77,7 @@ func (w *Writer) writeSmall(path objstore.FilePath, o *Object, body Payload, con
 	if err := body.Verify(o); err != nil {
 		return nil, err
 	}
-	v, err := w.putFile(path, *o, data)
+	v, err := w.putFile(objstore.PutFile{Path: path}, *o, data)
 	if !objstore.NeedsSteps(err) {
 		return v, err
 	}
@@ -85,8 +85,46 @@ func (w *Writer) writeSmall(path objstore.FilePath, o *Object, body Payload, con
 	return w.writeInSteps(o, verified, cond)
 }
 
-func (w *Writer) putFile(path objstore.FilePath, o Object, data []byte) (*Version, error) {
-	o.Size, o.Mtime, o.Uploaded = uint64(len(data)), moment(), 0
+// maxAssumed is the largest body that the gateway receives before it knows whether the key belongs to a mailbox.
+const maxAssumed = objstore.ChunkSize
+
+// writeMedium is Write for a body that needs a file first. One request then gives it its record and its name.
+func (w *Writer) writeMedium(path objstore.FilePath, o *Object, body Payload, cond Conditions) (*Version, error) {
+	dir := place{Attr: objstore.Attr{Ino: w.Dir, Mode: objstore.ModeDir}}
+	if dirs := path.Names[:len(path.Names)-1]; len(dirs) > 0 {
+		var err error
+		if dir, _, err = walk(w.Ctx, w.NS, w.Dir, dirs); err != nil {
+			return nil, err
+		}
+	}
+	if !dir.Attr.IsDir() {
+		return w.writeInSteps(o, body, cond)
+	}
+	a, f, err := w.Create(w.Ctx, dir.Attr.Ino)
+	if IsGone(err) {
+		return w.writeInSteps(o, body, cond)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("begin object %s/%s: %w", w.Name, w.Key, err)
+	}
+	defer f.Release()
+	p := &Pending{Ino: a.Ino, File: f, Digest: NewDigest("")}
+	if err := w.receive(p, o, body); err != nil {
+		return nil, err
+	}
+	v, err := w.putFile(objstore.PutFile{Path: path, Ino: p.Ino, Filled: p.Off}, *o, nil)
+	if !objstore.NeedsSteps(err) {
+		return v, err
+	}
+	if err := w.checkKey(); err != nil {
+		return nil, err
+	}
+	return w.Commit(o, p, cond)
+}
+
+// putFile completes and sends a change that has its path, and either a filled file or data.
+func (w *Writer) putFile(c objstore.PutFile, o Object, data []byte) (*Version, error) {
+	o.Size, o.Mtime, o.Uploaded = c.Filled+uint64(len(data)), moment(), 0
 	if mtime, given := o.fileTime(); given {
 		o.Mtime, o.Uploaded = mtime, o.Mtime
 	}
@@ -94,11 +132,12 @@ func (w *Writer) putFile(path objstore.FilePath, o Object, data []byte) (*Versio
 	if err != nil || len(record) > maxRecord {
 		return nil, objstore.Unsupported // WriteRecord explains
 	}
-	r, err := w.NS.PutFile(w.Ctx, objstore.PutFile{Path: path, Mode: 0o600, Mtime: o.Mtime, Record: record}, data)
+	c.Mode, c.Mtime, c.Record = 0o600, o.Mtime, record
+	r, err := w.NS.PutFile(w.Ctx, c, data)
 	if err != nil {
 		return nil, fmt.Errorf("store object %s/%s: %w", w.Name, w.Key, err)
 	}
-	return &Version{Key: w.Key, place: place{r.Dir, path.Name(), r.Attr}, Object: o, Latest: true}, nil
+	return &Version{Key: w.Key, place: place{r.Dir, c.Path.Name(), r.Attr}, Object: o, Latest: true}, nil
 }
 
 // RemoveOrdinary durably removes an ordinary object. If it returns false, nothing has changed, and Remove must decide.

@@ -124,8 +124,8 @@ func (w *Writer) CopyRange(p *Pending, src objstore.Ino, from, n uint64, sum boo
 // Write makes an object of a body.
 func (w *Writer) Write(o *Object, body Payload, cond Conditions) (*Version, error) {
 	path, ordinary := w.assumedUpload(w.Key, cond)
-	small := ordinary && body.Size >= 0 && body.Size <= objstore.ResidentMax
-	if !small {
+	assumed := ordinary && body.Size >= 0 && body.Size <= maxAssumed
+	if !assumed {
 		if err := w.checkKey(); err != nil {
 			return nil, err
 		}
@@ -135,8 +135,11 @@ func (w *Writer) Write(o *Object, body Payload, cond Conditions) (*Version, erro
 			return nil, err
 		}
 	}
-	if small {
+	if assumed && body.Size <= objstore.ResidentMax {
 		return w.writeSmall(path, o, body, cond)
+	}
+	if assumed {
+		return w.writeMedium(path, o, body, cond)
 	}
 	if _, dir, ok := nicePath(w.Key); ok && dir && body.Size == 0 && !w.Versioned() {
 		return w.writeDir(o, body, cond)
@@ -151,11 +154,7 @@ func (w *Writer) writeInSteps(o *Object, body Payload, cond Conditions) (*Versio
 		return nil, err
 	}
 	defer p.File.Release()
-	if err := p.Fill(w.Ctx, body, body.Size); err != nil {
-		return nil, err
-	}
-	o.ETag = p.Digest.ETag()
-	if err := body.Verify(o); err != nil {
+	if err := w.receive(p, o, body); err != nil {
 		return nil, err
 	}
 	if body.Size < 0 {
@@ -164,6 +163,15 @@ func (w *Writer) writeInSteps(o *Object, body Payload, cond Conditions) (*Versio
 		}
 	}
 	return w.Commit(o, p, cond)
+}
+
+// receive fills a file with a body, and verifies that.
+func (w *Writer) receive(p *Pending, o *Object, body Payload) error {
+	if err := p.Fill(w.Ctx, body, body.Size); err != nil {
+		return err
+	}
+	o.ETag = p.Digest.ETag()
+	return body.Verify(o)
 }
 
 // writeDir puts an empty object whose key is a directory's.

@@ -4209,6 +4209,7 @@ type PutFile struct {
 	Mtime         int64                  `protobuf:"fixed64,7,opt,name=mtime,proto3" json:"mtime,omitempty"`
 	Body          []*Extent              `protobuf:"bytes,8,rep,name=body,proto3" json:"body,omitempty"`
 	Record        []byte                 `protobuf:"bytes,9,opt,name=record,proto3" json:"record,omitempty"`
+	Filled        uint64                 `protobuf:"varint,10,opt,name=filled,proto3" json:"filled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4304,6 +4305,13 @@ func (x *PutFile) GetRecord() []byte {
 		return x.Record
 	}
 	return nil
+}
+
+func (x *PutFile) GetFilled() uint64 {
+	if x != nil {
+		return x.Filled
+	}
+	return 0
 }
 
 type Preserve struct {
@@ -9879,7 +9887,7 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x06bucket\x18\x04 \x01(\fR\x06bucket\x12/\n" +
 	"\x06absent\x18\x05 \x01(\v2\x17.pillarbox.osd.v1.NamesR\x06absent\x121\n" +
 	"\awithout\x18\x06 \x03(\v2\x17.pillarbox.osd.v1.NamesR\awithout\x12\x1a\n" +
-	"\bexisting\x18\a \x01(\rR\bexisting\"\xfc\x01\n" +
+	"\bexisting\x18\a \x01(\rR\bexisting\"\x94\x02\n" +
 	"\aPutFile\x12.\n" +
 	"\x04path\x18\x01 \x01(\v2\x1a.pillarbox.osd.v1.FilePathR\x04path\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
@@ -9889,7 +9897,9 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x03gid\x18\x06 \x01(\rR\x03gid\x12\x14\n" +
 	"\x05mtime\x18\a \x01(\x10R\x05mtime\x12,\n" +
 	"\x04body\x18\b \x03(\v2\x18.pillarbox.osd.v1.ExtentR\x04body\x12\x16\n" +
-	"\x06record\x18\t \x01(\fR\x06record\"K\n" +
+	"\x06record\x18\t \x01(\fR\x06record\x12\x16\n" +
+	"\x06filled\x18\n" +
+	" \x01(\x04R\x06filled\"K\n" +
 	"\bPreserve\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x17\n" +
 	"\ais_mail\x18\x02 \x01(\bR\x06isMail\x12\x14\n" +
