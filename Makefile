@@ -101,6 +101,7 @@ modules:
 test-full-deps: $(RELEASED) $(NFPM) $(IMAGE_PACKAGES)
 	@test/install.sh full
 	@test/install-s3.sh
+	@test/install-maddy.sh
 
 $(LINTER):
 	GOGC=400 GOBIN=$(@D) go install -ldflags=-w github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)

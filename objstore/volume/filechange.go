@@ -235,6 +235,25 @@ func checkExisting(t *tx, ino objstore.Ino, p objstore.FilePath) error {
 	return nil
 }
 
+// isHeldUpload reports whether an S3 object under a hold has only one name. A mail server with
+// an S3 back end may store a message under any key.
+func isHeldUpload(t *tx, ino objstore.Ino) (bool, error) {
+	if !t.held {
+		return false, nil
+	}
+	in, err := t.child(ino)
+	if err != nil || !in.IsRegular() || in.Nlink != 1 {
+		return false, err
+	}
+	value, err := xattrOrNil(t, ino, objstore.S3ObjectAttr)
+	if value == nil {
+		return false, err
+	}
+	var r uploadRecord
+	damaged := json.Unmarshal(value, &r) != nil
+	return damaged || r.Bucket != 0, nil // the parts of an upload name no bucket
+}
+
 func xattrOrNil(t *tx, ino objstore.Ino, name string) ([]byte, error) {
 	key := appendNameKey(t.scratch[:0], kXattr, ino, name)
 	val, err := t.v.Get(key)

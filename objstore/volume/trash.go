@@ -102,6 +102,9 @@ func (t *tx) trashReplaced(dir *inode, name string, e dirent) error {
 	if err == nil && !keep {
 		keep, err = t.isMail(dir, name, e.ino)
 	}
+	if err == nil && !keep {
+		keep, err = isHeldUpload(t, e.ino)
+	}
 	if err != nil || !keep {
 		return err
 	}

@@ -15,6 +15,9 @@ func (t *tx) worthKeeping(dir *inode, name string, in *inode) (bool, error) {
 	if _, err := t.holdName(dir, name, in.Ino); err != nil || in.message && in.Nlink == 1 {
 		return true, err
 	}
+	if held, err := isHeldUpload(t, in.Ino); held || err != nil {
+		return true, err
+	}
 	typ := in.Mode & objstore.ModeType
 	if typ != objstore.ModeRegular && typ != objstore.ModeSymlink || in.isMovedFrom(name, t.now) || maildir.HasRole(name, maildir.Disposable|maildir.SearchIndex) {
 		return false, nil

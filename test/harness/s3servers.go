@@ -45,20 +45,22 @@ func MinIO(t testing.TB) *S3Server {
 	return s
 }
 
-// MinIOCluster starts servers that share one erasure set, with one drive each.
-func MinIOCluster(t testing.TB, size int) (servers []*S3Server) {
+// MinIOCluster starts servers that share one erasure set, with one drive each. They listen
+// in the namespace, and may still be starting.
+func MinIOCluster(t testing.TB, ns *Namespace, size int) (servers []*S3Server) {
 	t.Helper()
+	const ip = "10.78.0.1" // in a container, MinIO accepts no peers on 127.0.0.1
+	ns.Run("ip", "address", "add", ip, "dev", "lo")
 	var drives []string
-	for range size {
+	for i := range size {
 		s := newMinIO(t)
+		s.Addr = fmt.Sprintf("%s:%d", ip, 9000+i)
 		servers, drives = append(servers, s), append(drives, "http://"+s.Addr+filepath.Join(t.TempDir(), "data"))
 	}
 	for _, s := range servers {
-		s.args, s.env = append(s.args, drives...), append(s.env, "MINIO_CI_CD=1") // which allows drives on the root disk
-		s.Process = Daemon(t, s.command(s.args...))
-	}
-	for _, s := range servers {
-		s.awaitHealth()
+		cmd := ns.Command(append([]string{s.program, "server", "--quiet", "--address", s.Addr}, drives...)...)
+		cmd.Env = append(s.env, "MINIO_CI_CD=1") // which allows drives on the root disk
+		s.Process = Daemon(t, cmd)
 	}
 	return servers
 }

@@ -4,6 +4,8 @@ import (
 	"os"
 	"testing"
 
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+
 	"pillarbox/test/harness"
 )
 
@@ -32,4 +34,23 @@ func TestHold(t *testing.T) {
 	s.aws("s3", "rm", object)
 	harness.WantImmutable(t, dir+"/*", 0)
 	harness.WantExport(t, dir, versions)
+}
+
+// A mail server with an S3 back end may store a message under any key.
+func TestHoldOnBucket(t *testing.T) {
+	addr := harness.FreePort(t)
+	node := harness.Start(t, harness.Options{Args: []string{"--s3", addr}})
+	u := (&deployment{t, harness.Binary(t), node.Mount, addr, []string{"--data", node.Data}}).newTenant("dovecot")
+	u.makeBucket("mail")
+	harness.NoTrash(t, node.Mount)
+	versions := [][]byte{random(1000), random(2000), random(100_000), random(5 << 20), random(3000)}
+	u.must(u.put("mail", "tmp/1", string(versions[0])))
+	harness.Run(t, "hold", "set", "--keep", "1y", node.Mount+"/mail")
+	for _, body := range versions[1:] {
+		u.must(u.put("mail", "tmp/1", string(body)))
+	}
+	u.must(u.remove("mail", "tmp/1"))
+	harness.WantExport(t, node.Mount+"/mail", versions)
+	_, err := u.s3().DeleteBucket(t.Context(), &awss3.DeleteBucketInput{Bucket: new("mail")})
+	u.fails("the removal of a held bucket", err, "AccessDenied")
 }

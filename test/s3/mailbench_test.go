@@ -4,11 +4,13 @@ package s3
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/base64"
 	"flag"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"regexp"
 	"slices"
@@ -32,8 +34,9 @@ var (
 )
 
 const (
-	mailUsers  = 200
-	mailRounds = 3
+	mailUsers   = 200
+	mailRounds  = 3
+	mailClients = 16 // at most
 	// mailSettle covers the next flush and the next search for bodies to spread.
 	mailSettle = 7 * time.Second
 )
@@ -114,12 +117,15 @@ func pillarboxSystem(t *testing.T, bin string, osds, gateways int) *mailSystem {
 	if gateways > 1 {
 		addr = c.startProxy()
 	}
-	return &mailSystem{addr: addr, keys: keys, daemons: c.daemons}
+	return &mailSystem{addr: addr, keys: keys, daemons: c.daemons, client: http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: mailClients}}}
 }
 
 func minioSystem(t *testing.T) *mailSystem {
-	nodes := harness.MinIOCluster(t, 3)
+	ns := harness.NewNamespace(t)
+	nodes := harness.MinIOCluster(t, ns, 3)
 	s := &mailSystem{addr: nodes[0].Addr, keys: aws.Credentials{AccessKeyID: nodes[0].AccessKey, SecretAccessKey: nodes[0].SecretKey}, signer: signer.NewSigner()}
+	dial := func(_ context.Context, _, addr string) (net.Conn, error) { return ns.Dial(addr) }
+	s.client.Transport = &http.Transport{MaxIdleConnsPerHost: mailClients, DialContext: dial}
 	for _, n := range nodes {
 		s.daemons = append(s.daemons, n.Process)
 	}
@@ -234,7 +240,7 @@ func startMailSystems(t *testing.T) (systems []*mailSystem) {
 	} {
 		if regexp.MustCompile(*mailSystems).MatchString(c.name) {
 			s := c.start()
-			s.name, s.signer, s.client.Transport = c.name, signer.NewSigner(), &http.Transport{MaxIdleConnsPerHost: 16}
+			s.name, s.signer = c.name, signer.NewSigner()
 			systems = append(systems, s)
 		}
 	}

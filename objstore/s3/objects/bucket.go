@@ -86,6 +86,9 @@ func (h *Handle) DeleteBucket() error {
 		if IsGone(err) {
 			return Fail("NoSuchBucket")
 		}
+		if errors.Is(err, objstore.NotPermitted) {
+			return FailWith("AccessDenied", "The store does not permit the removal of this bucket. The administrator may have put it under a hold.")
+		}
 		return notEmpty(err)
 	}
 	return nil

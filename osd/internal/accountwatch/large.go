@@ -11,8 +11,8 @@ import (
 const (
 	// largePercent is the share of a disk from which health warns of one volume.
 	largePercent = 25
-	// keyBytes is the database space of one file, with an S3 record. docs/reference/performance.md has the measurement.
-	keyBytes = 600
+	// keyBytes is the database space of one file, with an S3 record. It rounds up the figure in docs/reference/performance.md.
+	keyBytes = 300
 )
 
 // LargeVolume is an account or a bucket whose metadata replica takes much of this OSD's disk.
