@@ -71,7 +71,10 @@ func (r *request) spread(vol objstore.VolumeID, a *account, page *objstore.ColdP
 	}
 	p := s.pass
 	reserved := p.worker != r.query.Worker && r.now.Before(p.reserved)
-	if reserved || !r.capable(&p.scan) || r.query.SkipHeld && r.held(vol, a) {
+	if reserved || !r.capable(&p.scan) {
+		return false, nil
+	}
+	if r.query.SkipHeld && r.held(vol, a) {
 		return false, nil
 	}
 	if !p.listing {
@@ -118,7 +121,8 @@ func (r *request) preparePass(vol objstore.VolumeID, a *account) error {
 	large := v.Bytes >= objstore.SpreadAccountSize || v.Bucket && v.Bytes >= objstore.SpreadBatch
 	bodies := large && r.query.Spread
 	daily := !r.now.Before(s.nextPass)
-	if idle := !bodies && !daily && s.pass == nil; idle || pool == 0 {
+	idle := !bodies && !daily && s.pass == nil
+	if idle || pool == 0 {
 		s.pass = nil
 		if !v.Bucket && !large {
 			s.notBefore = r.now.Add(objstore.MaxTierPoll)

@@ -305,7 +305,7 @@ func TestImportOfSiteTestsKeys(t *testing.T) {
 			if texts := u.doveadm(t, "fetch", "-u", u.name, "body", "all"); !strings.Contains(texts, "text of old") || !strings.Contains(texts, "text of new") {
 				t.Errorf("Dovecot shows:\n%s", texts)
 			}
-			withOneKey.importInto(t, true, "keys: Private key not available;", src, filepath.Dir(u.home))
+			withOneKey.importInto(t, true, "keys: it lacks the private key;", src, filepath.Dir(u.home))
 		})
 	}
 }

@@ -54,7 +54,6 @@ func (c *copyCheck) checkKey(ctx context.Context, e *entry) error {
 	if err != nil {
 		return fmt.Errorf("cannot ask Dovecot for the keys of %s: %w", c.user.User, err)
 	}
-	const noKey = "Private key not available"
 	read := false
 	err = user.Stage(c.opt.Log, func(dir string) error {
 		dir = filepath.Join(dir, "folder")
@@ -66,8 +65,8 @@ func (c *copyCheck) checkKey(ctx context.Context, e *entry) error {
 	if err == nil && !read {
 		err = errors.New("doveadm does not show it")
 	}
-	if err != nil && strings.Contains(err.Error(), noKey) { // the rest is about the temporary copy
-		err = errors.New(noKey)
+	if err != nil && strings.Contains(err.Error(), "Private key not available") { // the rest is about the temporary copy
+		err = errors.New("it lacks the private key")
 	}
 	if err != nil {
 		return fmt.Errorf("it is encrypted, and Dovecot cannot read it as %s; give Dovecot the source's keys: %w", c.user.User, err)

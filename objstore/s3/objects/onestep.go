@@ -53,7 +53,8 @@ func (b *Bucket) assumedUpload(key string, cond Conditions) (objstore.FilePath, 
 		}
 	}
 	inMailbox := slices.ContainsFunc(p.Names, func(name string) bool { return slices.Contains(mailboxNames, name) })
-	return p, !inMailbox && !(b.hasDomainName() && steersDelivery(key))
+	mayBeObeyed := b.hasDomainName() && steersDelivery(key)
+	return p, !inMailbox && !mayBeObeyed
 }
 
 // writeSmall is Write for a body whose announced size fits into one request.
