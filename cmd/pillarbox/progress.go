@@ -9,6 +9,7 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 
+	"pillarbox/internal/core/terminal"
 	"pillarbox/internal/core/wait"
 )
 
@@ -45,6 +46,7 @@ func startProgress(stderr io.Writer, step string) *progress {
 
 // show sets the current step. A total of 0 means that it is unknown.
 func (p *progress) show(step string, done, total int64) {
+	step = terminal.Escape(step) // it may have a path
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.step, p.done, p.total = step, done, total

@@ -16,13 +16,13 @@ func TestProgressLog(t *testing.T) {
 		p.mu.Unlock()
 		time.Sleep(progressInterval + time.Second)
 		for done := range int64(4) {
-			p.show("copying", done, 7)
+			p.show("copying a\x1b", done, 7)
 		}
 		time.Sleep(2 * progressInterval)
 		p.close()
 		time.Sleep(2 * progressInterval)
 
-		const want = "connecting (running for 10s)\ncopying: 42.8% (running for 20s)\ncopying: 42.8% (running for 30s)\n"
+		const want = "connecting (running for 10s)\ncopying a\\x1b: 42.8% (running for 20s)\ncopying a\\x1b: 42.8% (running for 30s)\n"
 		if got := log.String(); got != want {
 			t.Errorf("printed %q, want %q", got, want)
 		}
