@@ -58,7 +58,7 @@ func TestCluster(t *testing.T) {
 	for _, args := range [][]string{{"audit", "ls", mount}, {"pool", "migrate", filepath.Join(mount, "example.org"), "data"}} {
 		refused(t, exec.Command(harness.Binary(t), args...), "has only a client's credentials")
 	}
-	expect(t, "pool rule set", "audit", "ls", mount, "--conf", c.Conf)
+	expect(t, "pool set /example.org archive", "audit", "ls", mount, "--conf", c.Conf)
 	fails(t, 2, "give one MOUNTPOINT", "stats", "--count=1", "--conf", c.Conf)
 	expect(t, mount, "cache", "stats", "--conf", c.Conf)
 	testRestrictedHost(t, c)
