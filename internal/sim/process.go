@@ -179,17 +179,6 @@ func (p *process) rename(from, to entry) error {
 	})
 }
 
-// asDovecot marks a call as the mount marks those of Dovecot.
-func asDovecot(ctx context.Context) context.Context {
-	return cachefs.WithCopySync(ctx, func() bool { return true })
-}
-
-func (p *process) renameAsDovecot(from, to entry) error {
-	return p.call(func(ctx context.Context, fs *cachefs.FS) error {
-		return fs.Rename(asDovecot(ctx), objstore.Rename{OldParent: from.dir, OldName: from.name, NewParent: to.dir, NewName: to.name})
-	})
-}
-
 func (p *process) remove(e entry, isDir bool) error {
 	return p.call(func(ctx context.Context, fs *cachefs.FS) error {
 		return fs.Remove(ctx, objstore.Remove{Parent: e.dir, Name: e.name, Dir: isDir})
@@ -292,10 +281,6 @@ func (f *file) readAll() (data []byte, err error) {
 
 func (f *file) fsync() error {
 	return f.call(func(ctx context.Context, h *cachefs.Handle) error { return h.Fsync(ctx) })
-}
-
-func (f *file) fsyncBeforeRename() error {
-	return f.call(func(ctx context.Context, h *cachefs.Handle) error { return h.FsyncBeforeRename(asDovecot(ctx)) })
 }
 
 func wholeFile(op locks.Op, owner uint64) locks.Request {

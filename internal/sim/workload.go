@@ -18,8 +18,6 @@ import (
 const (
 	domainName = "example.org"
 	logName    = "dovecot.index.log"
-	// deliveryTime begins a message's name in tmp.
-	deliveryTime = "1700000000."
 )
 
 var (
@@ -181,23 +179,16 @@ func (w *worker) deliver(a *account, r *rand.Rand) (string, error) {
 	msg := w.model.addMessage(a, w.nextID(), content(r, messageSize(r)), delivered+1+stage(r.IntN(5)))
 	defer w.model.release(msg)
 	postfix := chance(r, 0.5)
-	fsync, tmp := postfix || chance(r, 0.6), entry{a.tmp, deliveryTime + msg.id}
-	sync := (*file).fsyncBeforeRename
-	if postfix {
-		sync = (*file).fsync
-	} else if !fsync {
-		sync = nil
-	}
+	fsync, tmp := postfix || chance(r, 0.6), entry{a.tmp, msg.id}
 	f, err := w.createMessage(msg, tmp)
 	if err == nil {
-		err = w.writeMessage(msg, f, sync, r)
+		err = w.writeMessage(msg, f, fsync, r)
 	}
 	did := fmt.Sprintf("%s to %s (inode %v, %d bytes, link %t, fsync %t)", msg.id, a.name, msg.ino, len(msg.body), postfix, fsync)
 	if err != nil {
 		return did, err
 	}
 	if postfix {
-		w.model.update(func() { msg.complete = true })
 		if err := w.advance(msg, delivered, func() error { return p.link(msg.ino, msg.entry(delivered)) }); err != nil {
 			return did, err
 		}
@@ -205,14 +196,9 @@ func (w *worker) deliver(a *account, r *rand.Rand) (string, error) {
 		w.model.synced(msg)
 		return did, p.remove(tmp, false)
 	}
-	hesitate(r)
-	if err := w.advance(msg, delivered, func() error { return p.renameAsDovecot(tmp, msg.entry(delivered)) }); err != nil {
-		if errors.Is(err, objstore.NotFound) && by.reportedLoss() { // the file's creation was lost
-			err = fmt.Errorf("%w: %w", err, objstore.Fenced)
-		}
+	if err := w.advance(msg, delivered, func() error { return p.rename(tmp, msg.entry(delivered)) }); err != nil {
 		return did, err
 	}
-	w.model.update(func() { msg.complete = true })
 	w.model.acknowledge(msg, delivered, by)
 	w.model.synced(msg)
 	hesitate(r)
@@ -231,10 +217,9 @@ func (w *worker) copyMessage(a *account, r *rand.Rand) (string, error) {
 	})
 	if err == nil {
 		w.model.acknowledge(msg, delivered, by)
-		err = w.writeMessage(msg, f, nil, r)
+		err = w.writeMessage(msg, f, false, r)
 	}
 	if err == nil {
-		w.model.update(func() { msg.complete = true })
 		w.model.synced(msg)
 	}
 	return fmt.Sprintf("%s to %s (inode %v, %d bytes)", msg.id, a.name, msg.ino, len(msg.body)), err
@@ -297,17 +282,20 @@ func (w *worker) createMessage(msg *message, name entry) (*file, error) {
 	return f, err
 }
 
-// writeMessage also closes the file. Sync may be nil.
-func (w *worker) writeMessage(msg *message, f *file, sync func(*file) error, r *rand.Rand) error {
+// writeMessage also closes the file.
+func (w *worker) writeMessage(msg *message, f *file, fsync bool, r *rand.Rand) error {
 	cut := r.IntN(len(msg.body))
 	_, err := f.write(msg.body[:cut], 0, cachefs.WriteOptions{})
 	if hesitate(r); err == nil {
 		_, err = f.write(msg.body[cut:], uint64(cut), cachefs.WriteOptions{})
 	}
-	if err == nil && sync != nil {
-		err = sync(f)
+	if err == nil && fsync {
+		err = f.fsync()
 	}
-	return errors.Join(err, f.close())
+	if err = errors.Join(err, f.close()); err == nil {
+		w.model.update(func() { msg.complete = true })
+	}
+	return err
 }
 
 // find looks a message up under each name that it may have, oldest first, so that a late

@@ -170,7 +170,7 @@ func (h *coldHosts) session(t *testing.T, pair []string, meter func() float64) (
 // TestColdAccountRequests limits the requests that Dovecot waits for, one after another.
 // Dovecot's rescans and the mount's background work depend on timing, so the best session counts.
 func TestColdAccountRequests(t *testing.T) {
-	limits := [coldSteps]float64{coldDelivery: 9, nextDelivery: 3, coldLogin: 4, fetchBodies: 12, setFlag: 2, readElsewhere: 9, deliverAgain: 9, loginWithNewMail: 10}
+	limits := [coldSteps]float64{coldDelivery: 9, nextDelivery: 5, coldLogin: 4, fetchBodies: 12, setFlag: 2, readElsewhere: 9, deliverAgain: 9, loginWithNewMail: 10}
 	h, s := startColdCluster(t)
 	waits := func() (n float64) {
 		for _, name := range coldHostNames {
@@ -187,8 +187,8 @@ func TestColdAccountRequests(t *testing.T) {
 		}
 		for step := range coldSteps {
 			t.Logf("%s: %v requests: %v", domain, counts[step], step)
-			if n := slices.Min(counts[step]); n > limits[step] || step == nextDelivery && n < 2 {
-				t.Errorf("%s: %v waits for %v requests; the limit is %v, and a delivery commits twice", domain, step, counts[step], limits[step])
+			if n := slices.Min(counts[step]); n > limits[step] || step == nextDelivery && n < 3 {
+				t.Errorf("%s: %v waits for %v requests; the limit is %v, and a delivery syncs three times", domain, step, counts[step], limits[step])
 			}
 		}
 	}

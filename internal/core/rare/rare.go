@@ -75,8 +75,6 @@ const (
 	ChunkRetained
 	BundleRetained
 	MailPreserved
-	SyncDeferred
-	LostDeliveryRefused
 	FoldersPrefetched
 	FilesPrefetched
 	paths
@@ -147,8 +145,6 @@ var names = [paths]string{
 	ChunkRetained:           "a client reads a retained chunk",
 	BundleRetained:          "a client completes a bundle with a retained body",
 	MailPreserved:           "a leader preserves mail before an overwrite",
-	SyncDeferred:            "a delivery leaves its commit to its rename",
-	LostDeliveryRefused:     "the rename of a delivery finds its write lost",
 	FoldersPrefetched:       "a bundle includes other folders",
 	FilesPrefetched:         "read-ahead fetches several messages in one request",
 }
