@@ -284,7 +284,7 @@ func TestImportOfSiteTestsKeys(t *testing.T) {
 		}
 		return fmt.Sprintf("plugin {\nmail_crypt_save_version = 2\nmail_crypt_global_private_key%s = <%s/%s\nmail_crypt_global_public_key = <%[2]s/%[3]s.pub\n}\n", setting, s.base, name)
 	}
-	for _, format := range []string{"maildir", "sdbox"} {
+	for _, format := range []string{"maildir", "sdbox", "mdbox"} {
 		t.Run(format, func(t *testing.T) {
 			storage := "mail_plugins = quota mail_crypt\nmail_location = " + format + ":~/Maildir\n"
 			var u layoutUser
@@ -306,6 +306,31 @@ func TestImportOfSiteTestsKeys(t *testing.T) {
 				t.Errorf("Dovecot shows:\n%s", texts)
 			}
 			withOneKey.importInto(t, true, "keys: it lacks the private key;", src, filepath.Dir(u.home))
+		})
+	}
+}
+
+// TestImportOfSiteChecksEachMessage has mail whose compression began after the first message. The first pass
+// runs while Dovecot serves the old disk, so the last one must judge files that are already copied.
+func TestImportOfSiteChecksEachMessage(t *testing.T) {
+	s := newSite(t)
+	ok(t, "chown", os.Chown(s.mail, vmailID, vmailID))
+	for _, format := range []string{"maildir", "mdbox"} {
+		t.Run(format, func(t *testing.T) {
+			plain := "mail_location = " + format + ":~/Maildir\n"
+			u := newLayoutUser(t, s, plain)
+			saveWithDoveadm(t, u, note("plain"))
+			saveWithDoveadm(t, newLayoutUser(t, s, plain+"mail_plugins = quota zlib\nplugin {\nzlib_save = gz\n}\n"), note("compressed"))
+			src, domain := s.base+"/"+format, filepath.Dir(u.home)
+			mkdir(t, src, vmailID, 0o755)
+			must(t, 0, "mv", u.home, src)
+			u.importInto(t, true, "it is compressed", src, domain)
+
+			elsewhere := u
+			elsewhere.dovecot = startDovecot(t, &site{base: newBase(t), mail: s.base, dovecotSettings: plain})
+			elsewhere.importInto(t, false, "does not look for mail in 1 account", src, domain)
+			u.importInto(t, true, "it is compressed", src, domain)
+			newLayoutUser(t, s, plain+"mail_plugins = quota zlib\n").importInto(t, false, "copied: 0", src, domain)
 		})
 	}
 }

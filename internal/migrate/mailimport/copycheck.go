@@ -1,12 +1,8 @@
 package mailimport
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -29,10 +25,10 @@ type copyCheck struct {
 	box     *mailbox
 	journal *journal
 	note    func(Notice)
+	codings map[string]codings // by account
 
 	account  string           // of the last entry; the walk finishes one before the next
 	user     *dovecot.Mailbox // nil if the account needs no further look
-	hasFile  bool             // checkText has seen one of the account
 	keys     map[string]bool  // of mail_crypt, which Dovecot has shown to have for this user
 	untested []Notice         // they come last, so that they hide no other obstacle
 	unserved []string         // the accounts in which Dovecot does not look for mail
@@ -43,7 +39,7 @@ func newCopyCheck(o *Options, box *mailbox, j *journal, note func(Notice)) *copy
 	if o.Dovecot == nil || o.Store.Point == "" || box.way == throughDoveadm {
 		return nil
 	}
-	return &copyCheck{opt: o, box: box, journal: j, note: note}
+	return &copyCheck{opt: o, box: box, journal: j, note: note, codings: map[string]codings{}}
 }
 
 // check notes the first obstacle of each account. The receiver may be nil.
@@ -63,7 +59,7 @@ func (c *copyCheck) check(ctx context.Context, e *entry) {
 		err = c.checkMail(ctx, e, path)
 	}
 	if err != nil {
-		c.user = nil
+		c.user, c.codings[c.account] = nil, unknownCodings
 		c.note(Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: err.Error()})
 	}
 }
@@ -73,7 +69,7 @@ func (c *copyCheck) enter(ctx context.Context, account string) (err error) {
 	if account == c.account {
 		return nil
 	}
-	c.account, c.user, c.hasFile, c.keys = account, nil, false, map[string]bool{}
+	c.account, c.user, c.keys = account, nil, map[string]bool{}
 	if account == "" {
 		return nil
 	}
@@ -83,6 +79,9 @@ func (c *copyCheck) enter(ctx context.Context, account string) (err error) {
 		return err
 	} else if c.user, err = c.opt.Dovecot.Intended(ctx, account); err != nil {
 		return fmt.Errorf("cannot ask Dovecot how it stores this user's mail: %w", err)
+	}
+	if c.user == nil {
+		c.codings[account] = unknownCodings
 	}
 	if !c.isServed() && c.opt.Dovecot.Runs(ctx) {
 		c.unserved = append(c.unserved, account)
@@ -116,7 +115,7 @@ func (c *copyCheck) checkMail(ctx context.Context, e *entry, path string) error 
 		} else if way != dovecot.Files {
 			return fmt.Errorf("because of Dovecot's setting %s, import the mail of each user by itself", c.user.Why(dovecot.AddMail))
 		}
-	} else if err := c.checkText(ctx, e); err != nil {
+	} else if err := c.checkTexts(ctx, e); err != nil {
 		return err
 	}
 	isOnePlainMaildir := c.box.user != nil && c.box.way == asFiles // see checkMailbox
@@ -195,61 +194,4 @@ func exists(path string) bool { return unix.Access(path, unix.F_OK) == nil }
 func canRead(m *dovecot.Mailbox, st *unix.Stat_t) bool {
 	asGroup := st.Gid == m.GID && st.Mode&unix.S_IRGRP != 0
 	return st.Uid == m.UID || asGroup || st.Mode&unix.S_IROTH != 0
-}
-
-// isChecked reports whether an earlier run has looked at a file's text. Dovecot may have served the old disk then, so a
-// dry run and a user with mail_crypt need all files again, and any other account its first. That keeps the last pass short.
-func (c *copyCheck) isChecked(e *entry) bool {
-	isFirst := !c.hasFile
-	c.hasFile = true
-	if isFirst || c.opt.DryRun || c.user.Decrypts {
-		return false
-	}
-	rec, known := c.journal.file(e.rel)
-	return known && rec.size == e.st.Size && rec.mtime == mtimeOf(&e.st)
-}
-
-// checkText compares the encryption and the compression of a file with Dovecot's plugins and keys.
-func (c *copyCheck) checkText(ctx context.Context, e *entry) error {
-	if c.isChecked(e) {
-		return nil
-	}
-	head := firstMessage(e)
-	switch m := c.user; {
-	case len(head) == 0:
-	case m.Encrypted && !isEncrypted(head):
-		return fmt.Errorf("it is not encrypted, and a copy would stay so, although mail_crypt encrypts the mail of %s; to have Dovecot encrypt it, import that user's Maildir or export by itself", m.User)
-	case !c.isServed():
-	case !m.Decrypts && isEncrypted(head):
-		return fmt.Errorf("it is encrypted, and Dovecot does not load mail_crypt for %s; give Dovecot that plugin and the source's keys", m.User)
-	case !m.Decompresses && isCompressed(head):
-		return fmt.Errorf("it is compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin", m.User)
-	case isEncrypted(head) && !c.keys[keyIDOf(head)]:
-		c.keys[keyIDOf(head)] = true
-		return c.checkKey(ctx, e)
-	}
-	return nil
-}
-
-// isCompressed knows the formats of Dovecot: gzip, bzip2, Zstandard, xz and LZ4.
-func isCompressed(message []byte) bool {
-	return magic("\x1f\x8b", "BZh", "\x28\xb5\x2f\xfd", "\xfd7zXZ", "Dovecot-LZ4")(message)
-}
-
-// firstMessage returns the start of a Maildir message, or of the first one in a dbox file. The copy reports errors.
-func firstMessage(e *entry) []byte {
-	const dboxHeaders = 512
-	f, err := openFile(e.src, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK)
-	if err != nil {
-		return nil
-	}
-	head, err := io.ReadAll(io.LimitReader(f, dboxHeaders))
-	if errors.Join(err, f.Close()) != nil {
-		return nil
-	}
-	if maildir.IsDboxFile(e.src) { // the file and the message each have a line of headers
-		_, head, _ = bytes.Cut(head, []byte("\n"))
-		_, head, _ = bytes.Cut(head, []byte("\n"))
-	}
-	return head
 }

@@ -25,6 +25,7 @@ import (
 //	X "PATH" SIZE MTIME STAMP         as F, a hard link that had to become a copy
 //	B "PATH" SIZE MTIME CRC32C        an mbox with these contents goes to the Maildir PATH
 //	D "KEY" SIZE 0 0                  doveadm has imported a message; see letter.key
+//	C "ACCOUNT" CODINGS 0 0           the account's messages are stored in these ways; see codings
 //	R "NAME" 0 0 0                    the destination refused an extended attribute NAME
 //	H "" COUNT 0 NONCE                the destination has this bookmark; see history.go
 //	S                                 all above is on stable storage, names too
@@ -209,7 +210,7 @@ func unseal(line string) (string, bool) {
 func parseRecord(payload string) (string, record, error) {
 	r := record{kind: payload[0]}
 	bad := fmt.Errorf("record %q is not understood", payload)
-	if len(payload) < 2 || !strings.ContainsRune("FXBDRH", rune(r.kind)) {
+	if len(payload) < 2 || !strings.ContainsRune("FXBDCRH", rune(r.kind)) {
 		return "", r, bad
 	}
 	quoted, err := strconv.QuotedPrefix(payload[2:])
@@ -287,6 +288,16 @@ const deliveredKind = 'D'
 func (j *journal) delivered(key string) bool {
 	_, ok := j.known[keyOf(keyPrefix(deliveredKind)+key)]
 	return ok
+}
+
+const codingsKind = 'C'
+
+// codings returns how the messages were stored that earlier runs have found in an account.
+func (j *journal) codings(account string) codings {
+	if r, ok := j.known[keyOf(keyPrefix(codingsKind)+account)]; ok {
+		return codings(r.size)
+	}
+	return unknownCodings
 }
 
 // refused says whether an earlier run could not set an extended attribute.

@@ -10,10 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
-	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/internal/mailserver/dovecot"
 )
 
@@ -42,8 +38,8 @@ func keyIDOf(head []byte) string {
 	return string(head[at : at+sha256.Size])
 }
 
-// checkKey has Dovecot decrypt a temporary copy of a file's first message.
-func (c *copyCheck) checkKey(ctx context.Context, e *entry) error {
+// checkKey has Dovecot decrypt a temporary copy of one of a file's messages.
+func (c *copyCheck) checkKey(ctx context.Context, e *entry, text io.Reader) error {
 	if why := whyKeysAreUntestable(c.user); why != "" {
 		if len(c.keys) == 1 { // once for each account
 			c.untested = append(c.untested, Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: "it is encrypted, and its key cannot be tested, because " + why})
@@ -57,7 +53,7 @@ func (c *copyCheck) checkKey(ctx context.Context, e *entry) error {
 	read := false
 	err = user.Stage(c.opt.Log, func(dir string) error {
 		dir = filepath.Join(dir, "folder")
-		if err := stageFirstMessage(e.src, dir); err != nil {
+		if err := stageMessage(text, dir); err != nil {
 			return err
 		}
 		return user.Decode(ctx, dir, func(string, io.Reader) error { read = true; return nil })
@@ -84,27 +80,8 @@ func whyKeysAreUntestable(m *dovecot.Mailbox) string {
 	return ""
 }
 
-// stageFirstMessage creates a Maildir with a message, or with the first one of a dbox file.
-func stageFirstMessage(path, dir string) (err error) {
-	f, err := openFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	text := io.NewSectionReader(f, 0, info.Size())
-	if maildir.IsDboxFile(path) {
-		contents, err := dboxfile.Scan(f, info.Size())
-		if err != nil {
-			return err
-		} else if len(contents.Records) == 0 {
-			return errors.New("the dbox file has no intact message")
-		}
-		text = contents.Records[0].Text()
-	}
+// stageMessage creates a Maildir with one message.
+func stageMessage(text io.Reader, dir string) error {
 	if err := os.MkdirAll(filepath.Join(dir, "new"), 0o700); err != nil {
 		return err
 	}

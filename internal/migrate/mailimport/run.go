@@ -100,8 +100,8 @@ func (r *run) all(ctx context.Context) (err error) {
 	if r.rep.Resumed = r.j.resumed; r.j.resumed {
 		r.rep.Journal = r.opt.State
 	}
-	clashes := r.newClashes()
-	if err := r.scan(ctx, clashes); err != nil {
+	clashes, copies := r.newClashes(), newCopyCheck(&r.opt, &r.box, r.j, r.note)
+	if err := r.scan(ctx, clashes, copies); err != nil {
 		return err
 	}
 	if r.box.way == throughDoveadm {
@@ -120,6 +120,9 @@ func (r *run) all(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.j.sync()) }()
+	if err := copies.recordCodings(); err != nil {
+		return err
+	}
 	if err := r.copy(ctx); err != nil {
 		return err
 	}

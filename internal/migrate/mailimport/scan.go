@@ -50,14 +50,13 @@ func (r *run) note(n Notice) {
 }
 
 // scan counts the source, finds its twins, and collects the notices about it.
-func (r *run) scan(ctx context.Context, clashes *clashes) error {
+func (r *run) scan(ctx context.Context, clashes *clashes, copies *copyCheck) error {
 	fail := func(err error) {
 		if r.opt.DryRun || r.box.way == throughDoveadm { // otherwise the copy reports it
 			r.failed(err)
 		}
 	}
 	r.twins = newTwins(destination{dst: r.opt.Dst, root: r.dst(r.only), delete: r.opt.Delete, j: r.j, target: r.target}, &r.box, r.opt.Store, r.note)
-	copies := newCopyCheck(&r.opt, &r.box, r.j, r.note)
 	counts := map[string]*int64{} // of the Maildirs, in a dry run
 	w := r.newWalker(ctx, fail, func(e *entry) error {
 		r.countEntry(e)
