@@ -109,6 +109,9 @@ func (t *tx) setXattr(c objstore.SetXattr) (res objstore.Result, err error) {
 	if c.Name == objstore.HeldAttr {
 		return t.markHeld(in)
 	}
+	if err = t.markIfUpload(in); err != nil { // the change may hide that it is one
+		return res, err
+	}
 	if err = t.holdKey(in, c); err != nil {
 		return res, err
 	}
@@ -146,6 +149,9 @@ func (t *tx) removeXattr(c objstore.RemoveXattr) (res objstore.Result, err error
 	}
 	if t.keepsKey(c.Name) {
 		return res, errHeld
+	}
+	if err = t.markIfUpload(in); err != nil {
+		return res, err
 	}
 	key := appendNameKey(t.grab(inoKeyLen+len(c.Name)), kXattr, c.Ino, c.Name)
 	val, err := t.v.Get(key)

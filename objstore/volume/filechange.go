@@ -235,6 +235,13 @@ func checkExisting(t *tx, ino objstore.Ino, p objstore.FilePath) error {
 	return nil
 }
 
+// IsBucketUpload takes a file's S3ObjectAttr and size, and reports whether it is a whole object that was uploaded
+// into a bucket that is no mail domain. Tar sets the attribute before it writes the contents.
+func IsBucketUpload(record []byte, size uint64) bool {
+	var r uploadRecord
+	return json.Unmarshal(record, &r) == nil && r.Bucket.IsVolumeRoot() && r.Bucket.Volume() != objstore.RootVolume && size >= r.Size
+}
+
 // isHeldUpload reports whether an S3 object under a hold has only one name. A mail server with
 // an S3 back end may store a message under any key.
 func isHeldUpload(t *tx, ino objstore.Ino) (bool, error) {

@@ -125,8 +125,23 @@ func (t *tx) holdCreate(c objstore.Create) error {
 // refuseMessage lets an empty message receive its contents, which may follow its rename.
 func (t *tx) refuseMessage(ino objstore.Ino) error {
 	in, err := t.live(ino)
+	if err == nil {
+		err = t.markIfUpload(in)
+	}
 	if err == nil && in.message && in.Size > 0 {
 		return errHeld
+	}
+	return err
+}
+
+// markIfUpload treats an object in a held bucket as a message, because a mail server may store one under any key.
+func (t *tx) markIfUpload(in *inode) error {
+	if !t.held || in.message || !in.HasXattr {
+		return nil
+	}
+	record, err := xattrOrNil(t, in.Ino, objstore.S3ObjectAttr)
+	if IsBucketUpload(record, in.Size) {
+		in.markMessage()
 	}
 	return err
 }

@@ -2,10 +2,12 @@ package s3
 
 import (
 	"os"
+	"os/exec"
 	"testing"
 
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )
 
@@ -46,8 +48,15 @@ func TestHoldOnBucket(t *testing.T) {
 	versions := [][]byte{random(1000), random(2000), random(100_000), random(5 << 20), random(3000)}
 	u.must(u.put("mail", "tmp/1", string(versions[0])))
 	harness.Run(t, "hold", "set", "--keep", "1y", node.Mount+"/mail")
+	file := node.Mount + "/mail/tmp/1"
 	for _, body := range versions[1:] {
+		harness.WantImmutable(t, file, 1)
 		u.must(u.put("mail", "tmp/1", string(body)))
+	}
+	for _, script := range []string{"echo lost > $0", "echo lost | dd of=$0 conv=notrunc,fsync", "setfattr -x " + objstore.S3ObjectAttr + " $0 || exit 0; echo lost > $0"} {
+		if out, err := exec.Command("sh", "-c", script, file).CombinedOutput(); err == nil {
+			t.Errorf("%q succeeds on a held object: %s", script, out)
+		}
 	}
 	u.must(u.remove("mail", "tmp/1"))
 	harness.WantExport(t, node.Mount+"/mail", versions)

@@ -21,6 +21,7 @@ import (
 	"pillarbox/internal/mailserver/decompress"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/objstore"
+	"pillarbox/objstore/volume"
 )
 
 // Predecessors returns the removed accounts and domains that an export of the path shows,
@@ -121,7 +122,7 @@ var deliveryHeader = regexp.MustCompile(`(?im)^(Received|Return-Path|Delivered-T
 func (g *coverage) mark(f *os.File) error {
 	path := f.Name()
 	dir, name := filepath.Base(filepath.Dir(path)), filepath.Base(path)
-	if maildir.IsMessagePath(path) {
+	if maildir.IsMessagePath(path) || isBucketUpload(path) {
 		if ino, err := onmount.InodeOf(path); err != nil || ino.Volume() != objstore.RootVolume {
 			return g.protect(f)
 		}
@@ -144,6 +145,18 @@ func (g *coverage) mark(f *os.File) error {
 		g.Suspected = append(g.Suspected, path)
 	}
 	return nil
+}
+
+// isBucketUpload reports whether a file is an object that the leader protects, whatever its key.
+func isBucketUpload(path string) bool {
+	size, err := unix.Lgetxattr(path, objstore.S3ObjectAttr, nil)
+	if err != nil {
+		return false
+	}
+	record := make([]byte, size)
+	_, err = unix.Lgetxattr(path, objstore.S3ObjectAttr, record)
+	a, statErr := onmount.Lstat(path)
+	return err == nil && statErr == nil && volume.IsBucketUpload(record, a.Size)
 }
 
 // isCyrusFile also recognizes an empty folder. Cyrus may write its messages in place, so a
