@@ -20,6 +20,10 @@ func TestRestoreOfBucket(t *testing.T) {
 	}
 	harness.Run(t, "key", "create", "--key-file", keys)
 	harness.Run(t, "backup", "--key-file", keys, "--to", backups, s.node.Mount)
+	harness.Run(t, "restore", "--key-file", keys, "--from", backups, "--account", "objects", "--to", bucket+"/copy")
+	if head := s.aws("s3api", "head-object", "--bucket=objects", "--key", "copy/"+objects[1]); !strings.Contains(head, `"guid": "g1"`) {
+		t.Errorf("a copy on the mount has:\n%s", head)
+	}
 	for _, command := range [][]string{{"restore", "--key-file", keys, "--from", backups, bucket}, {"trash", "restore", "--since=1h", bucket}} {
 		if err := os.RemoveAll(bucket); err != nil {
 			t.Fatal(err)

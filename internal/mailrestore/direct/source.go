@@ -24,6 +24,9 @@ type Source struct {
 
 	// Fetch makes the large bodies of some files readable. It is nil if they all are.
 	Fetch func(context.Context, []objstore.Ino) error
+
+	// OmitsRecords keeps CopyXattrs from copying the metadata, tags and versions of S3 and Swift. Other file systems may have no room for them.
+	OmitsRecords bool
 }
 
 // Prefetch implements mailmerge.Source.
@@ -68,18 +71,9 @@ func (s Source) NextData(ctx context.Context, ino objstore.Ino, off uint64) (sta
 
 // CopyXattrs leaves out the attributes that belong to the store.
 func (s Source) CopyXattrs(ctx context.Context, from objstore.Ino, to mailmerge.Inode) error {
-	return s.copyXattrs(ctx, from, to, func(name string) bool { return !strings.HasPrefix(strings.TrimPrefix(name, "trusted."), "pillarbox.") })
-}
-
-// CopyGatewayAttrs copies the metadata, tags and versions of S3 and Swift. Other file systems may have no room for them.
-func (s Source) CopyGatewayAttrs(ctx context.Context, from objstore.Ino, to mailmerge.Inode) error {
-	return s.copyXattrs(ctx, from, to, objstore.IsGatewayAttr)
-}
-
-func (s Source) copyXattrs(ctx context.Context, from objstore.Ino, to mailmerge.Inode, wanted func(name string) bool) error {
 	names, err := s.FS.ListXattr(ctx, from)
 	for _, name := range names {
-		if !wanted(name) {
+		if !s.copies(name) {
 			continue
 		}
 		value, err := s.FS.GetXattr(ctx, from, name)
@@ -91,6 +85,13 @@ func (s Source) copyXattrs(ctx context.Context, from objstore.Ino, to mailmerge.
 		}
 	}
 	return err
+}
+
+func (s Source) copies(attr string) bool {
+	if objstore.IsGatewayAttr(attr) {
+		return !s.OmitsRecords && attr != objstore.S3BucketAttr // see mailmerge.RefuseBucket
+	}
+	return !strings.HasPrefix(strings.TrimPrefix(attr, "trusted."), "pillarbox.")
 }
 
 // Encrypted implements mailmerge.Source.

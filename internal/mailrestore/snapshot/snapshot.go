@@ -47,14 +47,6 @@ func (s *Snapshot) Read(ctx context.Context, ino objstore.Ino, off, length uint6
 	return data, err
 }
 
-// CopyXattrs implements mailmerge.Source. Its copies go to the store, where an object needs its record.
-func (s *Snapshot) CopyXattrs(ctx context.Context, from objstore.Ino, to mailmerge.Inode) error {
-	if err := s.Source.CopyXattrs(ctx, from, to); err != nil {
-		return err
-	}
-	return s.CopyGatewayAttrs(ctx, from, to)
-}
-
 // Damaged counts the files whose data Read has found to be missing.
 func (s *Snapshot) Damaged() (files int) {
 	for range s.damaged.Range {

@@ -31,7 +31,7 @@ func Domain(ctx context.Context, from *cachefs.FS, ino objstore.Ino, dir string)
 	} else if errors.Is(err, objstore.NoAttr) {
 		err = nil
 	}
-	if err = errors.Join(err, newExporter(from).setAttrs(ctx, a, dir), copyQuota(ctx, from, ino, dir)); err != nil {
+	if err = errors.Join(err, newExporter(from, dir).setAttrs(ctx, a, dir), copyQuota(ctx, from, ino, dir)); err != nil {
 		return errors.Join(err, os.Remove(dir))
 	}
 	return durable.SyncDir(filepath.Dir(dir))
@@ -39,7 +39,7 @@ func Domain(ctx context.Context, from *cachefs.FS, ino objstore.Ino, dir string)
 
 // File copies one file or link to a path that does not exist.
 func File(ctx context.Context, from *cachefs.FS, ino objstore.Ino, path string) (*Report, error) {
-	e := newExporter(from)
+	e := newExporter(from, path)
 	a, err := from.GetAttr(ctx, ino)
 	if err != nil {
 		return nil, err

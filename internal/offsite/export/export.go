@@ -16,6 +16,7 @@ import (
 	"pillarbox/cachefs"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/mutable"
+	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/host/reach"
 	"pillarbox/internal/mailrestore/direct"
 	"pillarbox/internal/mailrestore/lockfile"
@@ -64,7 +65,7 @@ func Tree(ctx context.Context, from *cachefs.FS, to Target, opt Options) (*Repor
 		return nil, err
 	}
 	reach.Lost(opt.Above, now).Confine(&top)
-	e := newExporter(from)
+	e := newExporter(from, to.Dir)
 	e.progress, e.from.Fetch, e.omit = opt.Progress, opt.Fetch, opt.Omit
 	err = to.withLock(ctx, opt.Waiting, func(ctx context.Context, lock *os.File) error {
 		e.lock = lock
@@ -132,8 +133,10 @@ func (e *exporter) checkLock() error {
 	return lockfile.CheckHeld(e.lock)
 }
 
-func newExporter(from *cachefs.FS) *exporter {
-	return &exporter{from: direct.Source{FS: from}, linked: map[objstore.Ino]string{}, Report: Report{Damaged: []string{}}}
+// newExporter takes the path that the copy will have.
+func newExporter(from *cachefs.FS, to string) *exporter {
+	_, offMount := mountpoint.Of(filepath.Dir(to))
+	return &exporter{from: direct.Source{FS: from, OmitsRecords: offMount != nil}, linked: map[objstore.Ino]string{}, Report: Report{Damaged: []string{}}}
 }
 
 type exporter struct {

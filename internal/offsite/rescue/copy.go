@@ -29,6 +29,8 @@ func (r *rescuer) resolve(ctx context.Context, dir *node, create bool) (objstore
 		}
 		if a, err = mkdir(ctx, direct.Creation(parent, dir.name, dir.attr)); errors.Is(err, objstore.Exist) {
 			a, err = r.to.Lookup(ctx, parent, dir.name)
+		} else if err == nil {
+			err = r.keepPrefix(ctx, dir)
 		}
 	}
 	if err == nil && !a.IsDir() {
@@ -56,6 +58,9 @@ func (r *rescuer) makeAccount(ctx context.Context, c objstore.Create, top *node)
 	}
 	if err == nil {
 		err = r.continueAccount(ctx, a, top)
+	}
+	if err == nil {
+		err = r.keepBucket(ctx, a.Ino, top)
 	}
 	return a, err
 }

@@ -63,6 +63,9 @@ func (a *account) saveInto(ctx context.Context, dir *node, files []*node, set sa
 			a.fail(a.moved(n, a.target).path(), fmt.Errorf("it is damaged in the store; stop the user's sessions and deliveries, and replace it with a copy of %q", a.moved(n, dir).path()), false)
 		}
 	}
+	if len(files) > 0 {
+		a.noteBucket(ctx, dir)
+	}
 	for box, format := range changed {
 		a.note(&a.report.Imports, Mailbox{format, a.moved(box, dir).path()})
 	}

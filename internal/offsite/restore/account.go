@@ -11,6 +11,8 @@ import (
 
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/host/reach"
+	"pillarbox/internal/mailrestore/direct"
+	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/offsite/export"
 	"pillarbox/internal/offsite/shipping"
 	"pillarbox/objstore"
@@ -44,6 +46,8 @@ func (r *driver) restoreAccount(ctx context.Context, s *source) error {
 		var unskipped error
 		if !inPlace && !lost {
 			r.result.Account, err = rd.exportCopy(ctx, account, to, opt)
+		} else if err = mailmerge.RefuseBucket(ctx, direct.Source{FS: rd.fs}, account.ino.Volume(), to.Dir); err != nil {
+			return err
 		} else if opt.Above, err = rd.above(ctx, account.ino); err == nil {
 			r.result.Account, unskipped, err = rd.exportLive(ctx, to, opt, "")
 		}

@@ -1,0 +1,50 @@
+package rescue
+
+import (
+	"context"
+	"fmt"
+	"path"
+
+	"pillarbox/internal/mailrestore/mailmerge"
+	"pillarbox/objstore"
+)
+
+// keepBucket gives a new account the owner and the settings of a source's bucket. The record names its
+// former directory, so the owner has no access until an admin grants it.
+func (r *rescuer) keepBucket(ctx context.Context, dst objstore.Ino, top *node) error {
+	record, _ := r.from.xattr(ctx, top.attr.Ino, objstore.S3BucketAttr) // noteBucket reports a damaged one
+	if record == "" {
+		return nil
+	}
+	return r.to.SetXattr(ctx, objstore.SetXattr{Ino: dst, Name: objstore.S3BucketAttr, Value: []byte(record)})
+}
+
+// keepPrefix copies the records of a new directory in a bucket. Without them, it would be listed as an object.
+func (r *rescuer) keepPrefix(ctx context.Context, dir *node) error {
+	ino := dir.attr.Ino
+	if !dir.attr.HasXattr || ino.Volume() == objstore.RootVolume || ino.IsVolumeRoot() {
+		return nil
+	}
+	if owner, _ := r.from.source().BucketOwner(ctx, ino.Volume()); owner == "" { // noteBucket reports an error
+		return nil
+	}
+	return r.to.target().EditDir(ctx, dir.path(), func(to mailmerge.Inode) error { return r.from.source().CopyXattrs(ctx, ino, to) })
+}
+
+// noteBucket says how the owner of a bucket reaches the objects that are saved in a directory.
+func (a *account) noteBucket(ctx context.Context, dir *node) {
+	owner, err := a.from.source().BucketOwner(ctx, a.top.attr.Ino.Volume())
+	if err != nil {
+		a.fail(a.top.path(), fmt.Errorf("if it is a bucket, its settings are lost: %w", err), false)
+	}
+	if owner == "" {
+		return
+	}
+	bucket := a.target.path()
+	if dir != a.target {
+		a.note(&a.report.Notes, fmt.Sprintf("the objects in %s get their keys only after you copy them into %s with 'rsync -aX --ignore-existing'", dir.path(), bucket))
+	}
+	if ino, err := a.resolve(ctx, a.target, false); err != nil || ino != a.top.attr.Ino {
+		a.note(&a.report.Notes, fmt.Sprintf("the S3 user %s owns the new bucket %s only after: pillarbox s3 grant %[2]s %[1]s write", owner, path.Base(bucket)))
+	}
+}
