@@ -19,6 +19,7 @@ type chunkPuts struct {
 	locks [256]sync.Mutex
 
 	recovered atomic.Int64 // bytes that storeRecovered has not synced
+	lists     blocklist.Kept
 }
 
 // recoverySyncBytes limits the recovered data that a sync for mail may have to write.

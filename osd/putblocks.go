@@ -10,8 +10,13 @@ import (
 
 // PutBlocks is PutChunk for a chunk that the client has compressed. The OSD expands the
 // list first, so that it never acknowledges a chunk that it cannot read.
-func (o *OSD) PutBlocks(ctx context.Context, id objstore.ChunkID, list []byte) error {
-	chunk, err := blocklist.Decode(list)
+func (o *OSD) PutBlocks(ctx context.Context, id objstore.ChunkID, list []byte) (err error) {
+	var chunk blocklist.Chunk
+	if name, named := blocklist.NameOf(ctx); named {
+		chunk, err = o.puts.lists.Decode(name, list)
+	} else {
+		chunk, err = blocklist.Decode(list)
+	}
 	if err != nil {
 		return fmt.Errorf("put chunk %v: %w", id, err)
 	}

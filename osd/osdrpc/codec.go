@@ -37,7 +37,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	var err error
 	switch m := v.(type) {
 	case lastingChunk:
-		head, err = pb.Marshal(&osdv1.PutChunkRequest{Id: m.Id})
+		head, err = pb.Marshal(&osdv1.PutChunkRequest{Id: m.Id, ListName: m.ListName})
 		data = mem.SliceBuffer(m.Data)
 	case *osdv1.PutChunkRequest:
 		if len(m.Data) > objstore.StoredMax {

@@ -3,6 +3,7 @@ package osdrpc
 import (
 	"context"
 
+	"pillarbox/internal/core/blocklist"
 	"pillarbox/objstore"
 	"pillarbox/osd/osdrpc/osdv1"
 )
@@ -13,6 +14,9 @@ type lastingChunk struct{ *osdv1.PutChunkRequest }
 // PutBlocks stores a compressed chunk. After an error it may still read the list.
 func (c *Conn) PutBlocks(ctx context.Context, id objstore.ChunkID, list []byte) error {
 	req := lastingChunk{&osdv1.PutChunkRequest{Id: chunkToWire(id), Data: list}}
+	if name, named := blocklist.NameOf(ctx); named {
+		req.ListName = name[:]
+	}
 	return c.fail(ctx, c.linkFor(len(list)).Invoke(ctx, osdv1.OSD_PutBlocks_FullMethodName, req, new(osdv1.Done)))
 }
 
@@ -24,6 +28,9 @@ func (o *osdService) PutBlocks(ctx context.Context, m *osdv1.PutChunkRequest) (*
 		return nil, d.err
 	}
 	defer chunkBufs.Put(&list)
+	if name := m.GetListName(); len(name) == len(blocklist.Name{}) {
+		ctx = blocklist.WithName(ctx, blocklist.Name(name))
+	}
 	return &osdv1.Done{}, o.of(ctx).PutBlocks(ctx, id, list)
 }
 

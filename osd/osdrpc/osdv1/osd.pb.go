@@ -2051,7 +2051,8 @@ func (x *ReadChunkResponse) GetData() []byte {
 type PutChunkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            *ChunkID               `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Data          []byte                 `protobuf:"bytes,15,opt,name=data,proto3" json:"data,omitempty"` // the last field: see codec.go
+	ListName      []byte                 `protobuf:"bytes,2,opt,name=list_name,json=listName,proto3" json:"list_name,omitempty"` // only for PutBlocks; see blocklist.Name
+	Data          []byte                 `protobuf:"bytes,15,opt,name=data,proto3" json:"data,omitempty"`                        // the last field: see codec.go
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2089,6 +2090,13 @@ func (*PutChunkRequest) Descriptor() ([]byte, []int) {
 func (x *PutChunkRequest) GetId() *ChunkID {
 	if x != nil {
 		return x.Id
+	}
+	return nil
+}
+
+func (x *PutChunkRequest) GetListName() []byte {
+	if x != nil {
+		return x.ListName
 	}
 	return nil
 }
@@ -9721,9 +9729,10 @@ const file_osd_osdrpc_osdv1_osd_proto_rawDesc = "" +
 	"\x03off\x18\x03 \x01(\rR\x03off\x12\x10\n" +
 	"\x03len\x18\x04 \x01(\rR\x03len\"'\n" +
 	"\x11ReadChunkResponse\x12\x12\n" +
-	"\x04data\x18\x0f \x01(\fR\x04data\"P\n" +
+	"\x04data\x18\x0f \x01(\fR\x04data\"m\n" +
 	"\x0fPutChunkRequest\x12)\n" +
-	"\x02id\x18\x01 \x01(\v2\x19.pillarbox.osd.v1.ChunkIDR\x02id\x12\x12\n" +
+	"\x02id\x18\x01 \x01(\v2\x19.pillarbox.osd.v1.ChunkIDR\x02id\x12\x1b\n" +
+	"\tlist_name\x18\x02 \x01(\fR\blistName\x12\x12\n" +
 	"\x04data\x18\x0f \x01(\fR\x04data\"\x0e\n" +
 	"\fSpaceRequest\"O\n" +
 	"\rSpaceResponse\x12\x14\n" +

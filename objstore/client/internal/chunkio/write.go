@@ -209,7 +209,7 @@ func (w *write) finish(err error) {
 		}
 	}
 	w.unref()
-	if allReceived := !w.failed && !w.anySending(); allReceived && w.chunk.blockList && !w.chunk.shared {
+	if allReceived := !w.failed && !w.anySending(); allReceived && w.chunk.blockList && w.chunk.memo == nil {
 		w.store.lists.put(w.chunk.shards[0])
 	}
 }
@@ -253,7 +253,7 @@ func (w *write) send(ctx context.Context, t target) {
 	var backoff routing.Backoff
 	for {
 		v := w.store.cfg.Cluster.View()
-		err := w.store.transfer(ctx, t.osd, func(ctx context.Context, osd OSD) error { return w.chunk.send(ctx, osd, w.id, t.shard) })
+		err := w.store.transfer(ctx, t.osd, func(ctx context.Context, osd OSD) error { return w.chunk.send(ctx, osd, w.id, t) })
 		last := err == nil || !retryable(err) || errors.Is(err, objstore.NoSpace)
 		w.report(ctx, report{t, err, last})
 		if last {
