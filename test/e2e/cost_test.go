@@ -55,6 +55,7 @@ const (
 func TestCost(t *testing.T) {
 	t.Setenv("GODEBUG", "memprofilerate=0") // an empty heap profile costs the same at each request
 	c, s := startThreeOSDs(t, harness.Binary(t), "--metrics", costMetrics, "--pprof", costProfiles)
+	s.dovecotSettings = quotaLimit
 	r, meter := newOpRunner(t, s, startDovecot(t, s), "example.org", costAccounts), newCostMeter(t, c)
 	var idle costCounts
 	for op := range mailOps {

@@ -170,7 +170,7 @@ func (h *coldHosts) session(t *testing.T, pair []string, meter func() float64) (
 // TestColdAccountRequests limits the requests that Dovecot waits for, one after another.
 // Dovecot's rescans and the mount's background work depend on timing, so the best session counts.
 func TestColdAccountRequests(t *testing.T) {
-	limits := [coldSteps]float64{coldDelivery: 9, nextDelivery: 5, coldLogin: 4, fetchBodies: 12, setFlag: 2, readElsewhere: 9, deliverAgain: 9, loginWithNewMail: 10}
+	limits := [coldSteps]float64{coldDelivery: 9, nextDelivery: 3, coldLogin: 4, fetchBodies: 12, setFlag: 2, readElsewhere: 9, deliverAgain: 9, loginWithNewMail: 10}
 	h, s := startColdCluster(t)
 	waits := func() (n float64) {
 		for _, name := range coldHostNames {
