@@ -32,7 +32,7 @@ func (h *Handle) Lock(ctx context.Context, r locks.Request) (locks.Answer, error
 	if l == nil {
 		return locks.Answer{}, fmt.Errorf("lock inode %v: %w", h.f.ino, objstore.Unsupported)
 	}
-	r.Ino = h.f.ino
+	r.Ino, r.UnderLockFile = h.f.ino, h.f.fs.lockFiles().HoldsIn(h.f.ino.Volume())
 	var failed error
 	if lets := r.Op == locks.Unlock || r.Op != locks.Test && !r.Lock.Write; lets && h.f.isDirty() && !h.f.isOrphan() {
 		flush := h.f.flush

@@ -31,6 +31,7 @@ type config struct {
 	StallsOnly bool // see injectStalls
 	UIDList    bool // see runUIDList
 	Bucket     bool // see bucketAdmin
+	Polling    bool // see polling.go
 
 	Clone clonePlan
 	Admin adminPlan // zero in a run whose faults all heal
@@ -79,6 +80,8 @@ func drawConfig(seed uint64) config {
 	case !c.Encrypt:
 		c.EncryptAfter = pick[time.Duration](stream(seed, "conversion"), 0, 0, 2, 10, 30) * time.Second
 	}
+	hasPlan := seed%bucketEvery == 0 || seed%adminEvery == 0 || seed%cloneEvery == 0
+	c.Polling = !hasPlan && seed%2 == 1
 	return c
 }
 

@@ -44,6 +44,9 @@ func (h *host) start() {
 		h.startDovecot(p)
 		return
 	}
+	if s.cfg.Polling {
+		h.startPolling(p)
+	}
 	for i := range s.cfg.Workers {
 		w := s.newWorker(p, i)
 		h.workers.Go(func() {

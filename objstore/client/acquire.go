@@ -9,11 +9,14 @@ import (
 	"pillarbox/objstore/client/internal/routing"
 )
 
-// acquire precedes a change or a lock. Like prefetch, it fails only with Unavailable.
-func (c *Client) acquire(ctx context.Context, v objstore.VolumeID) error {
-	if c.Loan(v) != 0 || c.Map().Site.ReadOnly() {
+// acquireIfDue precedes a change or a lock. Like prefetch, it fails only with Unavailable.
+func (c *Client) acquireIfDue(ctx context.Context, v objstore.VolumeID) error {
+	wanted := c.Loan(v) == 0 && !c.Map().Site.ReadOnly() && c.cache.Bundled(v)
+	recalling := c.leases.Paused(v) != nil // the request would wait for the recall, which may need the caller's directory lock
+	if !wanted || recalling || !c.queue.AcquireDue(v) {
 		return nil
 	}
+	c.leases.NoteWrite(v)
 	req, err := c.queue.BeginAcquire(ctx, v)
 	if req == nil {
 		return onlyUnavailable(err)

@@ -232,6 +232,12 @@ func (c *Client) lookup(ctx context.Context, dir objstore.Ino, name string) (obj
 		}
 		e, absent, ok = c.cache.Lookup(dir, name)
 	}
+	if !ok && c.Loan(dir.Volume()) != 0 && c.cache.ListingDue(dir) {
+		if err := refillListing(ctx, c, dir); err != nil {
+			return objstore.DirEntry{}, err
+		}
+		e, absent, ok = c.cache.Lookup(dir, name)
+	}
 	if ok {
 		if absent {
 			return e, nameerr.Wrap("%q in directory %v", name, dir, objstore.NotFound)

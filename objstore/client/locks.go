@@ -45,7 +45,10 @@ func (e lockEnv) Group(v objstore.VolumeID) uint32 { return e.c.group(v) }
 func (e lockEnv) Stream(pg uint32) *lease.Stream   { return e.c.leases.Stream(pg) }
 func (e lockEnv) RequireReclaim(pg uint32)         { e.c.leases.RequireReclaim(pg) }
 
+func (e lockEnv) Paused(v objstore.VolumeID) <-chan struct{} { return e.c.leases.Paused(v) }
+
 func (e lockEnv) ToLeader(ctx context.Context, v objstore.VolumeID, op func(context.Context, lockmgr.Route) (locks.Answer, error)) (locks.Answer, error) {
+	e.c.leases.NoteWrite(v)
 	return useVolume(ctx, e.c, v, underLease, func(ctx context.Context, to route) (locks.Answer, error) {
 		leader, _ := to.osd.(Watchable)
 		return op(ctx, lockmgr.Route{Leader: leader, PG: to.pg, Turn: to.turn})
@@ -53,10 +56,7 @@ func (e lockEnv) ToLeader(ctx context.Context, v objstore.VolumeID, op func(cont
 }
 
 func (e lockEnv) AcquireIfDue(ctx context.Context, v objstore.VolumeID) error {
-	if !e.c.cache.StartAcquire(v) {
-		return nil
-	}
-	return e.c.acquire(ctx, v)
+	return e.c.acquireIfDue(ctx, v)
 }
 
 func (e lockEnv) Waits(ctx context.Context) ([]locks.Waiting, error) {

@@ -7,6 +7,7 @@ import (
 	"pillarbox/internal/core/rare"
 	"pillarbox/internal/core/retained"
 	"pillarbox/objstore"
+	"pillarbox/objstore/client/internal/metacache"
 )
 
 // Mail software looks up a dozen names, present and absent, in a few small directories of an
@@ -37,4 +38,25 @@ func (c *Client) fetchBundle(ctx context.Context, ino objstore.Ino) (prefetch.Bu
 	return askVolume(ctx, c, ino.Volume(), func(ctx context.Context, osd OSD, pg uint32) (prefetch.Bundle, error) {
 		return osd.Prefetch(ctx, pg, ino)
 	})
+}
+
+// refillListing caches the first page of a directory, with the attributes. It fails like prefetch.
+func refillListing(ctx context.Context, c *Client, dir objstore.Ino) error {
+	rare.Hit(rare.ListingRefilled)
+	_, err := c.readDirThere(ctx, dir, 0, metacache.RefillPage, true)
+	return onlyUnavailable(err)
+}
+
+// refillExtents lets the holder of a delegation execute a write and those that follow it. It fails like prefetch.
+func refillExtents(ctx context.Context, c *Client, ch objstore.Change, level objstore.Promise) error {
+	w, isWrite := ch.(objstore.Write)
+	if !isWrite || level != objstore.Ordered { // a commit waits for the leader anyway
+		return nil
+	}
+	if c.Loan(w.Volume()) == 0 || !c.cache.ExtentsDue(w.Ino) {
+		return nil
+	}
+	rare.Hit(rare.ExtentsRefilled)
+	_, err := c.Extents(ctx, w.Ino, 0, prefetch.Span)
+	return onlyUnavailable(err)
 }

@@ -56,7 +56,7 @@ func (r *releaseTest) use() {
 func (r *releaseTest) changeAfter(pause time.Duration, calls int) {
 	r.t.Helper()
 	time.Sleep(pause)
-	r.leader.push(objstore.Push{Volume: r.account.Volume()})
+	r.leader.push(objstore.Push{Volume: r.account.Volume(), Events: []objstore.Event{{Kind: objstore.Touched, Ino: r.account + 1}}})
 	synctest.Wait()
 	if got := r.leader.count("Release"); got != calls {
 		r.t.Fatalf("%d calls of Release after a pause of %v, want %d", got, pause, calls)

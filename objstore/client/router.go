@@ -145,9 +145,15 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	if err := c.awaitReclaim(ctx); err != nil {
 		return objstore.Result{}, err
 	}
-	if writebehind.Local(ch, p) && c.cache.StartAcquire(vol) {
+	if writebehind.Local(ch, p) {
 		pin = pin.Or(c.leases.Generation(vol)) // the lease may expire meanwhile
-		if err := c.acquire(ctx, vol); err != nil {
+		if err := c.acquireIfDue(ctx, vol); err != nil {
+			return objstore.Result{}, err
+		}
+		if err := c.queue.AwaitAcquire(ctx, vol); err != nil {
+			return objstore.Result{}, err
+		}
+		if err := refillExtents(ctx, c, ch, p); err != nil {
 			return objstore.Result{}, err
 		}
 	}
@@ -169,6 +175,8 @@ func (c *Client) apply(ctx context.Context, ch objstore.Change, p objstore.Promi
 	askLeader := useVolume[objstore.Result]
 	if writebehind.Independent(ch) { // it runs in the background, and caches nothing
 		askLeader = askGroupOf
+	} else if c.cache.Enabled() {
+		c.leases.NoteWrite(vol)
 	}
 	inDoubt := false
 	attempt := func(ctx context.Context, to route) (objstore.Result, error) {

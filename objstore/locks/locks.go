@@ -185,6 +185,8 @@ type Request struct {
 	Wait uint64 // numbers a session's waits: the same wait may take several requests
 
 	Borrow bool // the client knows what an Answer's Loan is
+
+	UnderLockFile bool // the host holds a lock file in the volume; it is not sent
 }
 
 // Waiting is an owner that waits, and for whom.

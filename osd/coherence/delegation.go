@@ -71,14 +71,20 @@ func (g *Group) endDelegations(session uint64) {
 	}
 }
 
-// recall asks for a volume's delegation back, unless self holds it and it has not
-// been recalled. If pending is true, the caller must check again when changed is
-// closed.
+// recall asks for a volume's delegation back, unless self holds it. If pending is true, the
+// caller must check again when changed is closed.
+//
+// The holder's reads and changes never wait for its own recall. Such a request may hold a directory
+// lock in the client's kernel, which the recall needs to invalidate names.
 func (g *Group) recall(vol objstore.VolumeID, self uint64) (pending bool, changed <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	d := g.delegations[vol]
-	if d == nil || d.holder.session == self && !d.recalled {
+	if d == nil {
+		return false, nil
+	}
+	if d.holder.session == self {
+		rare.HitIf(rare.HolderPassesRecall, d.recalled)
 		return false, nil
 	}
 	if !d.recalled {
@@ -97,6 +103,27 @@ func (g *Group) returned(d *delegation, vol objstore.VolumeID, held []locks.Held
 		g.locks.restoreVolume(d.holder.session, vol, held)
 		delete(g.delegations, vol)
 		g.wake()
+	}
+}
+
+// isReturning reports whether the delegation of self is being recalled. Its locks reach the table when changed is closed.
+func (g *Group) isReturning(vol objstore.VolumeID, self uint64) (_ bool, changed <-chan struct{}) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	d := g.delegations[vol]
+	return d != nil && d.holder.session == self && d.recalled, g.changed
+}
+
+// awaitOwnReturn returns when no recall of the delegation of self is in progress.
+func (g *Group) awaitOwnReturn(ctx context.Context, vol objstore.VolumeID, self uint64) error {
+	for {
+		returning, changed := g.isReturning(vol, self)
+		if !returning {
+			return nil
+		}
+		if err := g.sleep(ctx, LeaseTicks, changed); err != nil {
+			return err
+		}
 	}
 }
 

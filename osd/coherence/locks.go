@@ -70,6 +70,9 @@ func (g *Group) admitLock(ctx context.Context, vol objstore.VolumeID, session ui
 	if err := g.BeginRead(ctx, vol); err != nil {
 		return err
 	}
+	if err := g.awaitOwnReturn(ctx, vol, session); err != nil {
+		return err
+	}
 	// The session's record must be committed, so that the next leader waits for the
 	// session to reclaim its locks. That suffices if no other session caches the
 	// volume, because a later reader waits for the commit of what was written under

@@ -85,7 +85,11 @@ func TestRecallReturnsLocks(t *testing.T) {
 		if p := holder.propose(r); !p.Owner || p.Delegated {
 			t.Errorf("change during the recall: %+v", p)
 		}
+		start(t, holder.read).returns(nil) // the recall may need the directory lock of that lookup
+		own := start(t, holder.tryLock)
+		own.waits("the table lacks the holder's locks")
 		holder.Ack(objstore.Ack{Seq: seq}, testLock)
+		own.returns(nil)
 		lock.returns(errNotGranted)
 		if holder.borrow() != 0 {
 			t.Error("a shared volume was delegated")

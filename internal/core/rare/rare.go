@@ -77,6 +77,13 @@ const (
 	MailPreserved
 	FoldersPrefetched
 	FilesPrefetched
+	RecallDelayed
+	ReaderYields
+	AcquireDrains
+	HolderPassesRecall
+	ListingRefilled
+	ExtentsRefilled
+	LockAwaitsRecall
 	paths
 )
 
@@ -147,6 +154,13 @@ var names = [paths]string{
 	MailPreserved:           "a leader preserves mail before an overwrite",
 	FoldersPrefetched:       "a bundle includes other folders",
 	FilesPrefetched:         "read-ahead fetches several messages in one request",
+	RecallDelayed:           "a busy holder delays a recall",
+	ReaderYields:            "a reader releases a volume after its command",
+	AcquireDrains:           "a request for a delegation waits for changes in flight",
+	HolderPassesRecall:      "a leader serves the holder during a recall",
+	ListingRefilled:         "a holder lists a directory after lookups",
+	ExtentsRefilled:         "a holder fetches extents before a write",
+	LockAwaitsRecall:        "a first lock waits for a recall",
 }
 
 func (p Path) String() string { return names[p] }

@@ -66,3 +66,26 @@ func TestNoDelegationWhileRequestsWaitAtTheLeader(t *testing.T) {
 	c.expect(writeLock(locks.Test, 1), true, 1)
 	c.expect(writeLock(locks.Test, 1), true, 0)
 }
+
+func TestOnlyAFirstLockWaitsForARecall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeClient(t)
+		c.paused = make(chan struct{})
+		wantWait := func(r locks.Request, want time.Duration) {
+			t.Helper()
+			began := time.Now()
+			if _, err := c.Lock(t.Context(), r); err != nil || time.Since(began) != want {
+				t.Errorf("%+v takes %v, want %v: %v", r, time.Since(began), want, err)
+			}
+		}
+		wantWait(writeLock(locks.Try, 1), maxPause)
+		wantWait(writeLock(locks.Try, 1), 0)
+		wantWait(writeLock(locks.Unlock, 1), 0)
+		nested := writeLock(locks.Try, 1)
+		nested.UnderLockFile = true
+		wantWait(nested, 0)
+		wantWait(writeLock(locks.Unlock, 1), 0)
+		time.AfterFunc(maxPause/2, func() { close(c.paused) })
+		wantWait(writeLock(locks.Wait, 1), maxPause/2)
+	})
+}

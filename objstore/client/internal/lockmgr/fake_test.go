@@ -29,6 +29,7 @@ type fakeClient struct {
 	waits    func() ([]locks.Waiting, error)
 	requests []locks.Op
 	reclaims int
+	paused   chan struct{}
 }
 
 func newFakeClient(t *testing.T) *fakeClient {
@@ -64,6 +65,7 @@ type fakeEnv struct{ c *fakeClient }
 func (fakeEnv) Group(objstore.VolumeID) uint32                        { return 0 }
 func (fakeEnv) AcquireIfDue(context.Context, objstore.VolumeID) error { return nil }
 func (e fakeEnv) Stream(uint32) *lease.Stream                         { return e.c.stream }
+func (e fakeEnv) Paused(objstore.VolumeID) <-chan struct{}            { return e.c.paused }
 func (e fakeEnv) Waits(context.Context) ([]locks.Waiting, error)      { return e.c.waits() }
 
 func (e fakeEnv) RequireReclaim(pg uint32) {

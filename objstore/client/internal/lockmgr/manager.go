@@ -17,6 +17,8 @@ type Session interface {
 	Stream(pg uint32) *lease.Stream
 	// RequireReclaim makes the client reclaim before its next request to a group.
 	RequireReclaim(pg uint32)
+	// Paused returns a channel that is closed when a volume's recall has ended, or nil.
+	Paused(objstore.VolumeID) <-chan struct{}
 }
 
 // Leader is the OSD that leads a group.
@@ -36,7 +38,7 @@ type Route struct {
 type Router interface {
 	// ToLeader calls op with the leader of a volume, and retries it on Unavailable and Elsewhere.
 	ToLeader(ctx context.Context, v objstore.VolumeID, op func(context.Context, Route) (locks.Answer, error)) (locks.Answer, error)
-	// AcquireIfDue requests a volume's delegation if the client has just begun to work there.
+	// AcquireIfDue requests a volume's delegation unless the client has done so recently.
 	AcquireIfDue(context.Context, objstore.VolumeID) error
 	// Waits lists the requests that wait at any OSD. It fails unless all OSDs that are up respond.
 	Waits(context.Context) ([]locks.Waiting, error)

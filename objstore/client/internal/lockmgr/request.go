@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"pillarbox/internal/core/rare"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/routing"
 	"pillarbox/objstore/locks"
@@ -22,6 +23,7 @@ func (m *Manager) Lock(ctx context.Context, r locks.Request) (locks.Answer, erro
 		r.Wait = m.nextWait()
 	}
 	if r.Op == locks.Try || r.Op == locks.Wait {
+		m.awaitRecall(r)
 		if err := m.cfg.Router.AcquireIfDue(context.WithoutCancel(ctx), r.Ino.Volume()); err != nil {
 			return locks.Answer{}, err
 		}
@@ -30,6 +32,29 @@ func (m *Manager) Lock(ctx context.Context, r locks.Request) (locks.Answer, erro
 		}
 	}
 	return m.lock(ctx, r)
+}
+
+// maxPause limits awaitRecall, because a recall lasts as long as an outage.
+const maxPause = 250 * time.Millisecond
+
+// awaitRecall holds a request back during a recall, unless the host may be in the middle of a command there.
+func (m *Manager) awaitRecall(r locks.Request) {
+	v := r.Ino.Volume()
+	resumed := m.cfg.Session.Paused(v)
+	if resumed == nil || r.UnderLockFile || m.holdsIn(v) {
+		return
+	}
+	rare.Hit(rare.LockAwaitsRecall)
+	select {
+	case <-resumed:
+	case <-time.After(maxPause):
+	}
+}
+
+func (m *Manager) holdsIn(v objstore.VolumeID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.heldIn(v)) > 0
 }
 
 func (m *Manager) group(ino objstore.Ino) uint32 { return m.cfg.Session.Group(ino.Volume()) }

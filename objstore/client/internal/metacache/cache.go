@@ -55,11 +55,12 @@ type volumeCache struct {
 	order    order
 	bucket   bucketRecord
 
+	found      map[objstore.Ino]int      // see ListingDue
+	spanMisses map[objstore.Ino]uint     // see ExtentsDue
 	prefetched map[objstore.Ino]struct{} // directories; see StartPrefetch
 	scan       folderScan
 	key        []byte // wrapped; nil if unknown
 	bundled    bool   // a bundle has arrived
-	acquired   bool   // see StartAcquire
 
 	size        int64  // an upper bound in bytes: replaced and dropped entries still count
 	trimmedSize int64  // size after the last retain

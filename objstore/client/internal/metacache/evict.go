@@ -106,6 +106,7 @@ func (c *Cache) retain(vc *volumeCache, names map[nameKey]objstore.DirEntry) {
 	vc.names, vc.attrs = names, attrs
 	vc.absent, vc.spans, vc.complete = map[nameKey]struct{}{}, map[objstore.Ino]Span{}, map[objstore.Ino]struct{}{}
 	vc.listings, vc.nameSets, vc.prefetched = nil, nil, nil
+	vc.found, vc.spanMisses = nil, nil
 	c.grow(vc, size+attrCost*len(attrs)-int(vc.size))
 	vc.trimmedSize = vc.size
 }

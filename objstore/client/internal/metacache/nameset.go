@@ -106,6 +106,9 @@ func (c *Cache) countLookup(t Ticket, dir objstore.Ino, name string, absent bool
 	if t.vc == nil || t.vc != c.volumes[t.vol] {
 		return
 	}
+	if !absent {
+		c.countFound(t.vc, dir)
+	}
 	s := t.vc.nameSets[dir]
 	if s == nil {
 		if !absent {

@@ -107,24 +107,10 @@ func (c *Cache) WrappedKey(ino objstore.Ino, name string) []byte {
 	return nil
 }
 
-// StartAcquire reports whether the client should request a volume's delegation. It does so once
-// after it has prefetched the volume, and once after each recall.
-func (c *Cache) StartAcquire(v objstore.VolumeID) bool {
+// Bundled reports whether the client has prefetched a part of a volume. Only then can it execute changes there.
+func (c *Cache) Bundled(v objstore.VolumeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	vc := c.volumes[v]
-	if vc == nil || !vc.bundled || vc.acquired {
-		return false
-	}
-	vc.acquired = true
-	return true
-}
-
-// Recalled allows another StartAcquire.
-func (c *Cache) Recalled(v objstore.VolumeID) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if vc := c.volumes[v]; vc != nil {
-		vc.acquired = false
-	}
+	return vc != nil && vc.bundled
 }

@@ -132,6 +132,7 @@ func (c *Cache) setSpan(vc *volumeCache, ino objstore.Ino, s Span) {
 	c.bodies.remove(vc.spans[ino].bodies)
 	c.bodies.add(s.bodies, c.max/bodyShare)
 	vc.spans[ino] = s
+	delete(vc.spanMisses, ino)
 }
 
 // wholeFile returns a file's extents after a write that supplied all its bytes, as a delivery does.

@@ -21,13 +21,23 @@ const (
 	backoffTime = 20 * time.Second
 )
 
+// For wantedTime after another client has asked for a volume, a pause of wantedIdle suffices. That is longer
+// than the pauses within a mail server's command, and shorter than those of a client that polls.
+const (
+	wantedIdle = 5 * time.Millisecond
+	wantedTime = 250 * time.Millisecond
+)
+
 // activity is the client's use of one volume.
 type activity struct {
 	inFlight  int       // requests to the leader
 	requests  uint64    // ever begun
 	lastUse   time.Time // when the last one ended, or a release was abandoned
+	lastWrite time.Time // when the last change or lock request began
+	wantedAt  time.Time // when another client last asked for the volume; zero after a release
 	releasing bool
 	gate      chan struct{} // while the request for a release is in flight; closed afterwards
+	paused    chan struct{} // likewise for a recall; see Manager.Paused
 
 	releasedAt   time.Time     // zero unless the volume is released
 	backoff      time.Duration // replaces idleMin until backoffUntil
@@ -43,6 +53,11 @@ func (a *activity) idleTime(now time.Time) time.Duration {
 
 func (a *activity) unusedFor() time.Duration {
 	return min(time.Since(a.lastUse), time.Since(a.releasedAt))
+}
+
+// idleEnough reports whether a pause allows a release.
+func (a *activity) idleEnough(pause time.Duration, now time.Time) bool {
+	return pause >= a.idleTime(now) || pause >= wantedIdle && now.Sub(a.wantedAt) < wantedTime
 }
 
 // backOff delays the next release, because the last one came too early.
@@ -85,6 +100,26 @@ func (m *Manager) Released(v objstore.VolumeID) bool {
 	defer t.mu.Unlock()
 	a := t.volumes[v]
 	return a != nil && !a.releasedAt.IsZero()
+}
+
+// NoteWrite precedes a change or a lock request that goes to the leader.
+func (m *Manager) NoteWrite(v objstore.VolumeID) {
+	t := &m.activity
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.of(v).lastWrite = time.Now()
+}
+
+func (t *activityTable) noteWanted(v objstore.VolumeID, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.of(v).wantedAt = now
+}
+
+func (t *activityTable) lastWrite(v objstore.VolumeID) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.of(v).lastWrite
 }
 
 // BeginUse must precede each request that makes the leader track a volume. It waits for a release

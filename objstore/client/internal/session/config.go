@@ -85,7 +85,6 @@ type Cache interface {
 	Notify(*objstore.Push, *lease.Stream)
 	Invalidate(objstore.VolumeID)
 	InvalidateFunc(Selector)
-	Recalled(objstore.VolumeID)
 	LastUse(objstore.VolumeID) time.Time
 }
 
@@ -103,6 +102,7 @@ type Locks interface {
 type Queue interface {
 	Delegation(objstore.VolumeID) uint64
 	BeginRecall(objstore.VolumeID)
+	Tenure(objstore.VolumeID) lease.Tenure
 	Revoke(objstore.VolumeID)
 	Flush(context.Context, objstore.VolumeID) error
 	Discard(pg uint32, in Selector)

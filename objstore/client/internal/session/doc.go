@@ -47,6 +47,7 @@
 // Other clients wait for this one's acknowledgements, so it gives up volumes that it does not use:
 //
 //   - It releases a volume when another client works there, and then only observes it (release.go).
+//     If it only reads, it does so as soon as it pauses.
 //   - It has the leader forget a volume after Config.Idle (idle.go).
 //
 // # Concurrency
@@ -57,5 +58,5 @@
 // activity table is a leaf.
 //
 // Each stream has one goroutine, one more finds idle volumes, and one opens streams to followers.
-// Each recall, release, split and background reclaim runs in its own.
+// Each recall, release, wait for a pause, split and background reclaim runs in its own.
 package session

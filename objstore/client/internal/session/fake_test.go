@@ -35,6 +35,7 @@ type world struct {
 	leader   int
 	expired  bool // the leaders have no lease for the session
 	locked   bool // the client holds a lock
+	tenure   lease.Tenure
 	turn     uint64
 	volumes  []objstore.VolumeID // in use
 	needed   []objstore.VolumeID // by other clients, since the lease expired
@@ -208,7 +209,6 @@ func (fakeCache) LastUse(objstore.VolumeID) time.Time    { return time.Time{} }
 func (c fakeCache) Notify(*objstore.Push, *lease.Stream) { c.w.note("notify cache") }
 func (c fakeCache) Invalidate(objstore.VolumeID)         { c.w.note("invalidate volume") }
 func (c fakeCache) InvalidateFunc(Selector)              { c.w.note("invalidate cache") }
-func (c fakeCache) Recalled(objstore.VolumeID)           { c.w.note("recalled") }
 
 type fakeLocks struct{ w *world }
 
@@ -236,6 +236,7 @@ func (fakeQueue) Delegation(objstore.VolumeID) uint64              { return 0 }
 func (fakeQueue) Split(_ uint32, divide func() uint32)             { divide() }
 func (q fakeQueue) BeginRecall(objstore.VolumeID)                  { q.w.note("begin recall") }
 func (q fakeQueue) Revoke(objstore.VolumeID)                       { q.w.note("revoke") }
+func (q fakeQueue) Tenure(objstore.VolumeID) lease.Tenure          { return get(q.w, &q.w.tenure) }
 func (q fakeQueue) Discard(uint32, Selector)                       { q.w.note("discard changes") }
 func (q fakeQueue) Flush(context.Context, objstore.VolumeID) error { return q.w.step("flush") }
 

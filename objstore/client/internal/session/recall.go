@@ -11,6 +11,8 @@ import (
 // returnDelegation handles a recall. When the leader has all changes of the volume, it passes
 // the volume's locks to reply.
 func (m *Manager) returnDelegation(v objstore.VolumeID, s *stream, number uint64, reply func([]locks.Held)) {
+	resume := m.awaitPause(v)
+	defer resume()
 	// Local execution continues while the kernel's caches are invalidated, because that needs
 	// directory locks that running operations hold.
 	m.cfg.Queue.BeginRecall(v)
@@ -18,7 +20,6 @@ func (m *Manager) returnDelegation(v objstore.VolumeID, s *stream, number uint64
 		return
 	}
 	m.cfg.Queue.Revoke(v)
-	m.cfg.Cache.Recalled(v)
 	var backoff routing.Backoff
 	for {
 		view := m.cfg.Router.View()

@@ -3,6 +3,8 @@ package session
 import (
 	"time"
 
+	"pillarbox/internal/core/rare"
+	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
 
@@ -12,6 +14,39 @@ import (
 //  1. It drops its caches, including the kernel's. Requests continue meanwhile.
 //  2. It gives up if a request has gone to the leader since, or if it holds a lock.
 //  3. It sends the release. New requests wait for the response, so that they arrive later.
+
+// A client that only reads lets a writer have the volume as soon as its own command has ended. The writer's
+// request waits for that, up to readerTime. A client that writes too declines at once, because each of the two could be
+// waiting for the other. It releases the volume at a later invalidation, if it is idle by then.
+const (
+	readerTime = 50 * time.Millisecond
+	pollTime   = time.Millisecond
+)
+
+// offerRelease handles another client's request for a volume. It calls respond once, perhaps later.
+func (m *Manager) offerRelease(n objstore.Push, s *stream, w Watcher, respond func(releasing bool)) {
+	v, asked := n.Volume, time.Now()
+	m.activity.noteWanted(v, asked)
+	mayWait := func() bool {
+		writes := m.activity.lastWrite(v).After(asked.Add(-wantedIdle)) || m.cfg.Locks.InUse(v)
+		return !writes && v != objstore.RootVolume && time.Since(asked) < readerTime
+	}
+	if releasing := m.releaseIfIdle(&n, s, w); releasing || !mayWait() {
+		respond(releasing)
+		return
+	}
+	started := m.cfg.Go(func() {
+		releasing := false
+		for !releasing && mayWait() && wait.Sleep(m.life, pollTime) == nil {
+			releasing = m.releaseIfIdle(&n, s, w)
+		}
+		rare.HitIf(rare.ReaderYields, releasing)
+		respond(releasing)
+	})
+	if !started {
+		respond(false)
+	}
+}
 
 // releaseTimeout limits how long new requests wait for the leader to confirm a release.
 const releaseTimeout = time.Second
@@ -29,7 +64,7 @@ func (m *Manager) releaseIfIdle(n *objstore.Push, s *stream, w Watcher) bool {
 	t.mu.Lock()
 	a, now := t.of(v), time.Now()
 	idle := a.inFlight == 0 && !a.releasing && (a.releasedAt.IsZero() || tracked) &&
-		min(a.unusedFor(), now.Sub(cacheUse)) >= a.idleTime(now)
+		a.idleEnough(min(a.unusedFor(), now.Sub(cacheUse)), now)
 	requests := a.requests
 	a.releasing = a.releasing || idle
 	releasing := a.releasing
@@ -65,7 +100,7 @@ func (m *Manager) release(v objstore.VolumeID, a *activity, requests uint64, w W
 		t.mu.Unlock()
 		return false
 	}
-	a.gate, a.releasedAt = gate, time.Now()
+	a.gate, a.releasedAt, a.wantedAt = gate, time.Now(), time.Time{}
 	t.mu.Unlock()
 
 	err := m.sendRelease(v)

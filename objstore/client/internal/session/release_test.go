@@ -9,8 +9,9 @@ import (
 
 // wantDelegation sends the notification by which another client asks for the test volume.
 func (w *world) wantDelegation() (releasing bool) {
-	w.stream(0).Notify(objstore.Push{Volume: testVolume}, func(a objstore.Ack) { releasing = a.Releasing })
-	return releasing
+	response := make(chan bool, 1)
+	w.stream(0).Notify(objstore.Push{Volume: testVolume}, func(a objstore.Ack) { response <- a.Releasing })
+	return <-response
 }
 
 func (w *world) useVolume() error {
@@ -23,6 +24,7 @@ func (w *world) useVolume() error {
 
 func TestIdleVolumeIsReleased(t *testing.T) {
 	run(t, func(t *testing.T, w *world) {
+		w.NoteWrite(testVolume)
 		if err := w.useVolume(); err != nil || w.wantDelegation() {
 			t.Fatalf("an active volume is released: %v", err)
 		}
@@ -33,6 +35,47 @@ func TestIdleVolumeIsReleased(t *testing.T) {
 		if !releasing || !w.Released(testVolume) || w.Stats().Releases != 1 {
 			t.Errorf("announced: %v, released: %v, %+v", releasing, w.Released(testVolume), w.Stats())
 		}
+	})
+}
+
+func TestReaderYieldsAfterItsCommand(t *testing.T) {
+	for name, c := range map[string]struct {
+		command, answered time.Duration
+		writes, releases  bool
+	}{
+		"a short read": {command: 10 * time.Millisecond, answered: 10*time.Millisecond + wantedIdle, releases: true},
+		"a long read":  {command: time.Second, answered: readerTime},
+		"a writer":     {command: 10 * time.Millisecond, writes: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, w *world) {
+				done, err := w.BeginUse(t.Context(), testVolume)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if c.writes {
+					w.NoteWrite(testVolume)
+				}
+				time.AfterFunc(c.command, done)
+				began := time.Now()
+				if releases := w.wantDelegation(); releases != c.releases || time.Since(began) != c.answered {
+					t.Errorf("the response is %v after %v, want %v after %v", releases, time.Since(began), c.releases, c.answered)
+				}
+				time.Sleep(c.command)
+			})
+		})
+	}
+}
+
+func TestWantedVolumeIsReleasedAtNextPause(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		w.NoteWrite(testVolume)
+		if err := w.useVolume(); err != nil || w.wantDelegation() {
+			t.Fatalf("an active volume is released: %v", err)
+		}
+		time.Sleep(wantedIdle)
+		w.stream(0).Notify(objstore.Push{Volume: testVolume, Events: []objstore.Event{{Kind: objstore.Created}}}, func(objstore.Ack) {})
+		w.expectCount("release", 1)
 	})
 }
 

@@ -128,8 +128,9 @@ func (m *Manager) notify(s *stream, w Watcher, n objstore.Push, ack func(objstor
 		m.cfg.Cache.Notify(&n, &s.Stream)
 	}
 	if len(n.Events) == 0 { // another client wants the delegation
-		releasing := m.releaseIfIdle(&n, s, w)
-		w.Notify(n, func(a objstore.Ack) { a.Releasing = releasing; ack(a) })
+		m.offerRelease(n, s, w, func(releasing bool) {
+			w.Notify(n, func(a objstore.Ack) { a.Releasing = releasing; ack(a) })
+		})
 		return
 	}
 	w.Notify(n, ack)

@@ -63,6 +63,6 @@ func TestRecallFlushesBeforeItReplies(t *testing.T) {
 		w.on("flush", func() error { return objstore.Unavailable })
 		w.stream(0).Recall(testVolume, 3, func([]locks.Held) { w.note("reply") })
 		time.Sleep(time.Second)
-		w.expect("begin recall", "end delegation", "revoke", "recalled", "flush", "flush", "return delegation 3", "reply")
+		w.expect("begin recall", "end delegation", "revoke", "flush", "flush", "return delegation 3", "reply")
 	})
 }

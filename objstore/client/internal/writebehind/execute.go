@@ -45,6 +45,8 @@ func (q *Queue) Execute(ctx context.Context, ch objstore.Change, level objstore.
 	c.seq, c.ino, c.nextID, c.hasBody = g.seqs.begin(), f.Attr.Ino, f.Next, len(f.Chunks) > 0
 	c.inodes, v.delegation.nextID = f.Inodes, f.Next
 	v.delegation.noteLocal(c)
+	v.delegation.lastUse = c.queuedAt
+	v.delegation.changes++
 	q.enqueue(g, c, unsent)
 	var w *waiter
 	if level == objstore.Committed {

@@ -174,6 +174,7 @@ func (r *Request) updateVolume(res objstore.Result, err error) {
 	if d.state == delegated && d.number == 0 {
 		q.delegations++
 		d.number = q.delegations
+		d.granted, d.lastUse, d.changes = time.Now(), time.Now(), 0
 	}
 }
 

@@ -1,6 +1,8 @@
 package writebehind
 
 import (
+	"time"
+
 	"pillarbox/internal/core/invariant"
 	"pillarbox/objstore"
 	"pillarbox/objstore/client/internal/lease"
@@ -96,6 +98,10 @@ type delegation struct {
 	recalling bool
 	inFlight  int    // requests that the leader executes
 	inDoubt   uint64 // the highest request number with an unknown outcome
+
+	// Of the latest delegation; see Queue.Tenure.
+	granted, lastUse time.Time
+	changes          int
 }
 
 // fire makes a transition. The state revoked retains nothing of the delegation.
