@@ -227,6 +227,9 @@ func (w *Walker) paths() iter.Seq[found] {
 }
 
 func (w *Walker) walkPaths(dir objstore.Ino, path string, yield func(found) bool) bool {
+	if name, passes := w.passesThrough(path); passes && dir.Volume() != objstore.RootVolume {
+		return w.walkThrough(dir, path, name, yield)
+	}
 	for e := range w.entries(dir, path, pathLayout()) {
 		if path == "" && e.Name == SysDir || len(e.key) > MaxKey {
 			continue
@@ -244,6 +247,26 @@ func (w *Walker) walkPaths(dir objstore.Ino, path string, yield func(found) bool
 		if isDir && w.Err == nil && w.wanted(e.key) && !w.walkPaths(e.Ino, e.key, yield) {
 			return false
 		}
+	}
+	return w.Err == nil
+}
+
+// passesThrough returns the subdirectory that has all wanted keys below a path, if its own key is not among them.
+func (w *Walker) passesThrough(path string) (name string, _ bool) {
+	rest, below := strings.CutPrefix(w.Prefix, path)
+	name, beyond, _ := strings.Cut(rest, "/")
+	isName := objstore.CheckName(name) == nil && utf8.ValidString(name) && path+name != SysDir
+	return name, below && beyond != "" && isName
+}
+
+// walkThrough follows passesThrough. Unlike a read of the directory, the lookup is usually cached.
+func (w *Walker) walkThrough(dir objstore.Ino, path, name string, yield func(found) bool) bool {
+	a, err := w.Bucket.NS.Lookup(w.Ctx, dir, name)
+	if err != nil && !IsGone(err) {
+		w.Err = err
+	}
+	if key := path + name + "/"; err == nil && a.IsDir() && w.wanted(key) {
+		return w.walkPaths(a.Ino, key, yield)
 	}
 	return w.Err == nil
 }

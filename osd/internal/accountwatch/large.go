@@ -19,7 +19,7 @@ const (
 type LargeVolume struct {
 	Dir       objstore.Ino
 	Percent   int
-	KeyBytes  uint64 // estimated from the number of files
+	KeyBytes  uint64 // estimated from the number of files, including those in the trash
 	BodyBytes uint64 // of small bodies; estimated, and before compression
 }
 
@@ -73,7 +73,7 @@ func (w *Watcher) checkSizes() (large []LargeVolume) {
 		}
 		g.EachAccount(volumes, func(vol objstore.VolumeID, a replica.Account) {
 			used := a.Usage.Used
-			v, isLarge, err := disks.measure(vol, used.Files, used.Bytes+a.Usage.TrashBytes, func() (uint64, error) { return volume.EstimateLocalBodies(view, vol) })
+			v, isLarge, err := disks.measure(vol, used.Files+a.Trash.Inodes, used.Bytes+a.Usage.TrashBytes, func() (uint64, error) { return volume.EstimateLocalBodies(view, vol) })
 			if i := slices.IndexFunc(previous, func(p LargeVolume) bool { return p.Dir == v.Dir }); err != nil && i >= 0 {
 				v, isLarge = previous[i], true
 			}
