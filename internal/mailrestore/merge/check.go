@@ -110,7 +110,10 @@ func (p *Plan) checkKeys(ctx context.Context) error {
 		}
 		// After rm, the trash returns a folder with its GUID, under which Dovecot still has the keys.
 		returnsWhole := p.Tree.HasIndexes && dir == source.Path && source.Removed() && !source.ByServer
-		if j.header != nil && (!returnsWhole || j.imported != nil || p.Live.Exists(dir, ".")) {
+		if j.header == nil {
+			continue
+		}
+		if !returnsWhole || j.imported != nil || p.Live.Exists(dir, ".") {
 			byFolder[dir] = append(byFolder[dir], j)
 		}
 	}

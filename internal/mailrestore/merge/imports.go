@@ -189,7 +189,10 @@ func (p *Plan) controlOf(u *doveadm.User, folder *Dir) *Dir {
 	path := u.ControlOf(folder.Path)
 	var found *Dir
 	for _, d := range p.Tree.Known {
-		if d != nil && d.Path == path && (found == nil || gap(d, folder) < gap(found, folder)) {
+		if d == nil || d.Path != path {
+			continue
+		}
+		if found == nil || gap(d, folder) < gap(found, folder) {
 			found = d
 		}
 	}

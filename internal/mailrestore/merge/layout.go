@@ -32,7 +32,10 @@ func (p *Plan) checkLayout(ctx context.Context) error {
 	}
 	converted := p.hasDbox()
 	for _, f := range p.folders {
-		if f.adds && !f.public && !p.imports(f.Path) && (converted || mailmerge.IsMaildirName(f.top.Path)) {
+		if !f.adds || f.public || p.imports(f.Path) {
+			continue
+		}
+		if converted || mailmerge.IsMaildirName(f.top.Path) {
 			locations = append(locations, doveadm.Location{Path: f.top.Path})
 		}
 	}

@@ -53,12 +53,13 @@ func (p *Plan) planMdboxFolder(ctx context.Context, d *Dir, taken bool) error {
 	}
 	deleted, err := p.IndexDeleted(ctx, d)
 	isNamed := p.Path == d.Path || p.Path == filepath.Dir(d.Path)
+	userDeleted := deleted || d.ByServer
 	switch log := d.controlFile(maildir.IndexLogFile); {
 	case err != nil:
 		return fmt.Errorf("read the index in %q: %w", d.Path, err)
-	case (deleted || d.ByServer) && !isNamed && p.Live.Exists(storage, ".") && !p.inClosed(storage):
+	case userDeleted && !isNamed && p.Live.Exists(storage, ".") && !p.inClosed(storage):
 		p.heldBack[d] = errors.New(NoteMdbox)
-	case deleted || d.ByServer: // it returns empty, by its own path or with its account
+	case userDeleted: // it returns empty, by its own path or with its account
 		p.Note(NoteMdbox)
 	case log == nil || log.isLive(p.Live):
 	case taken || p.Live.Exists(d.Path, ".") && !p.Store.IsUnfinished(d.Path, d.Attr):

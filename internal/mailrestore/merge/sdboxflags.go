@@ -101,8 +101,9 @@ func readEarlierFlags(ctx context.Context, live Store, user *doveadm.User, d *Di
 // findFlags gives an sdbox message that returns without its index the flags that it had.
 func (p *Plan) findFlags(ctx context.Context, j *job) error {
 	from := j.Dir
-	withIndex := from.Removed() && !from.ByServer && !from.unindexed && (p.DryRun || p.made[j.dir])
-	if withIndex {
+	hasIndex := from.Removed() && !from.ByServer && !from.unindexed
+	folderReturns := p.DryRun || p.made[j.dir]
+	if hasIndex && folderReturns {
 		return nil
 	}
 	flags, found, err := p.flags.of(ctx, p.Store, p.user, j.File)

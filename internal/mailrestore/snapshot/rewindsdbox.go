@@ -82,7 +82,8 @@ func (c *Comparison) ReportRenamedSdbox(ctx context.Context) error {
 	for _, path := range slices.Sorted(maps.Keys(live)) {
 		a := live[path]
 		f := earlier(path, a)
-		if isUntouched := f != nil && f.Ino == a.Ino && f.Attr.Ctime == a.Ctime; isUntouched || !maildir.IsDboxFile(path) {
+		isUntouched := f != nil && f.Ino == a.Ino && f.Attr.Ctime == a.Ctime
+		if isUntouched || !maildir.IsDboxFile(path) {
 			continue
 		}
 		inode, err := c.mount.Source.Stat(ctx, a.Ino)

@@ -153,7 +153,10 @@ func (r *restorer) reportMdbox(ctx context.Context) error {
 	foundNothing := len(result.Restored)+result.Directories == 0 && !r.sawMail && !r.Sequence.Resumed
 	asksDovecot := foundNothing && len(accounts) == 1
 	i := slices.IndexFunc(accounts, func(a account) bool {
-		return !a.top.Removed() && (r.HasMdbox(a.top.Path) || asksDovecot && r.UsesMdbox(ctx, a.top.Path))
+		if a.top.Removed() {
+			return false
+		}
+		return r.HasMdbox(a.top.Path) || asksDovecot && r.UsesMdbox(ctx, a.top.Path)
 	})
 	if i >= 0 && foundNothing {
 		r.Fail(accounts[i].top.Path, errors.New(merge.NoteMdbox))

@@ -131,7 +131,8 @@ func (u *User) confirmImport(ctx context.Context, folder string, first uint32, s
 	}
 	arrived := slices.DeleteFunc(rows, func(r Row) bool {
 		keepsGUIDs := u.Format != "mbox"
-		return r.Folder != folder || number(r.UID) < int64(first) || keepsGUIDs && !slices.Contains(staged, r.GUID)
+		isNew := r.Folder == folder && number(r.UID) >= int64(first)
+		return !isNew || keepsGUIDs && !slices.Contains(staged, r.GUID)
 	})
 	if len(arrived) < len(staged) {
 		return fmt.Errorf("after 'doveadm import', folder %q shows only %d of %d messages; the user may have just moved the others", folder, len(arrived), len(staged))

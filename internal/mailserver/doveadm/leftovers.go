@@ -84,7 +84,8 @@ func (s *Server) tiedTo(ctx context.Context, account string) (_ *dovecot.Mailbox
 func isOwn(m *dovecot.Mailbox, account, path string) bool {
 	names := strings.Split(strings.TrimSuffix(path, dovecot.ScriptSuffix), "/")
 	local, domain, hasDomain := strings.Cut(m.User, "@")
-	isNamed := slices.Contains(names, m.User) || hasDomain && slices.Contains(names, local) && slices.Contains(names, domain)
+	hasBothParts := hasDomain && slices.Contains(names, local) && slices.Contains(names, domain)
+	isNamed := slices.Contains(names, m.User) || hasBothParts
 	isSet := slices.ContainsFunc(m.Paths(), func(p *string) bool { return !mountpoint.Within(*p, account) && resolved(*p) == path })
 	return isNamed && isSet && !mountpoint.Within(account, path)
 }

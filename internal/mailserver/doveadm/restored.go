@@ -179,7 +179,8 @@ func findRoot(m *dovecot.Mailbox, dir string, former bool) bool {
 		has := func(name string) bool { return exists(filepath.Join(root, name)) }
 		hasDboxTree := has(maildir.DboxFolders) && !has("cur")
 		hasMail := slices.ContainsFunc(maildir.RootMarkers, has) || has(maildir.ListLogFile)
-		if !mountpoint.Within(root, dir) || !hasMail || m.Layout != dovecot.Indexed && hasDboxTree != m.IsDbox() {
+		hasFormat := m.Layout == dovecot.Indexed || hasDboxTree == m.IsDbox()
+		if !mountpoint.Within(root, dir) || !hasMail || !hasFormat {
 			continue
 		}
 		if mountpoint.Within(m.Inbox, m.Root) {

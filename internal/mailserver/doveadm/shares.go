@@ -53,7 +53,8 @@ func (u *User) isShare(folder string) bool {
 	return slices.ContainsFunc(u.Shared, func(ns dovecot.Namespace) bool {
 		prefix := ns.Prefix[:strings.IndexAny(ns.Prefix+"%", "%$")]
 		if prefix == "" {
-			return ns.IsShared() && folder != "INBOX" && (u.Prefix == "" || !strings.HasPrefix(folder, u.Prefix))
+			isOwn := folder == "INBOX" || u.Prefix != "" && strings.HasPrefix(folder, u.Prefix)
+			return ns.IsShared() && !isOwn
 		}
 		return ns.IsShared() && strings.HasPrefix(folder+u.Separator, prefix)
 	})

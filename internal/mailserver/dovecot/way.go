@@ -94,7 +94,8 @@ func (m *Mailbox) Way(task Task) (Way, error) {
 	// Doveadm compresses and encrypts by its own settings, so these must be the ones with which IMAP reads.
 	doveadmStores := isRestore && (m.IsDbox() || strictest.ways[task] == ThroughDoveadm)
 	doveadmDecodes := m.strictest(ReadMail).ways[ReadMail] != Files // when it confirms the restored files
-	if m.Edited != "" && (!isRestore || doveadmStores || doveadmDecodes) {
+	needsLoadedSettings := !isRestore || doveadmStores || doveadmDecodes
+	if m.Edited != "" && needsLoadedSettings {
 		return refused, NotReloaded(m.Edited)
 	}
 	if adding := m.strictest(AddMail); doveadmStores && adding.ways == pluginHiddenToDoveadm {

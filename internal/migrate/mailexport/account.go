@@ -200,8 +200,9 @@ func (a *Account) locate(ctx context.Context, m *dovecot.Mailbox) error {
 // locateIn reports whether the path is among the user's own folders.
 func (a *Account) locateIn(ctx context.Context, m *dovecot.Mailbox, path string) (bool, error) {
 	a.top = m.Root
+	isDboxTree := m.IsDbox() && path == filepath.Join(m.Root, maildir.DboxFolders)
 	switch {
-	case mountpoint.Within(m.Root, path) || path == a.dir || m.IsDbox() && path == filepath.Join(m.Root, maildir.DboxFolders):
+	case mountpoint.Within(m.Root, path), path == a.dir, isDboxTree:
 		a.hasInbox = true
 		a.skipOthers(path, m)
 		if _, err := os.Lstat(m.Root); errors.Is(err, fs.ErrNotExist) && a.way == dovecot.Files {
@@ -256,9 +257,12 @@ func (a *Account) skipOthers(home string, m *dovecot.Mailbox) {
 	entries, _ := os.ReadDir(home) // the mail reports errors
 	for _, e := range entries {
 		dir := filepath.Join(home, e.Name())
-		isExported := dir == m.Root || dir == m.Inbox || dir == m.Index || dir == m.Alt ||
+		isExported := slices.Contains([]string{m.Root, m.Inbox, m.Index, m.Alt}, dir) ||
 			slices.ContainsFunc(m.Shared, func(ns dovecot.Namespace) bool { return ns.Type == "private" && ns.Path == dir })
-		if e.IsDir() && !isExported && (mailimport.IsHome(dir) || hasFolders(dir)) {
+		if !e.IsDir() || isExported {
+			continue
+		}
+		if mailimport.IsHome(dir) || hasFolders(dir) {
 			a.skip(dir, "it is another Maildir; export it by itself")
 		}
 	}

@@ -80,7 +80,7 @@ func (c *copyCheck) enter(ctx context.Context, account string) (err error) {
 	} else if c.user, err = c.opt.Dovecot.Intended(ctx, account); err != nil {
 		return fmt.Errorf("cannot ask Dovecot how it stores this user's mail: %w", err)
 	}
-	if c.user == nil {
+	if c.user == nil { // its files are not read
 		c.codings[account] = unknownCodings
 	}
 	if !c.isServed() && c.opt.Dovecot.Runs(ctx) {
@@ -147,7 +147,9 @@ func (c *copyCheck) isInPlace(path string) bool {
 	if folder == "" {
 		isMdbox := filepath.Base(filepath.Dir(path)) == maildir.MdboxStorage
 		isOwn := within(m.Root, path) || m.Alt != "" && within(m.Alt, path)
-		return m.IsDbox() && isOwn && isMdbox == (m.Format == "mdbox") && (isMdbox || isSpelledFor(m, strings.TrimPrefix(path, m.Root)))
+		hasFormat := m.IsDbox() && isMdbox == (m.Format == "mdbox")
+		isSpelled := isMdbox || isSpelledFor(m, strings.TrimPrefix(path, m.Root))
+		return isOwn && hasFormat && isSpelled
 	}
 	name, isBelow := strings.CutPrefix(folder, m.Root+"/")
 	switch {

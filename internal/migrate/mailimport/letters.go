@@ -67,7 +67,8 @@ func (r *letterReader) read(ctx context.Context) error {
 
 // isMessageFile reports whether an entry is a message in a Maildir.
 func (e *entry) isMessageFile() bool {
-	return e.inMaildir && (e.kind == fileKind || e.kind == linkKind) && folderOfMessage(e.rel) != ""
+	isFile := e.kind == fileKind || e.kind == linkKind
+	return e.inMaildir && isFile && folderOfMessage(e.rel) != ""
 }
 
 func (r *letterReader) noteFolder(e *entry) error {

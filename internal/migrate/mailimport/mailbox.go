@@ -213,7 +213,8 @@ func (r *run) checkHiddenFolders() {
 	var converted bool
 	for _, dir := range slices.Sorted(maps.Keys(box.folders)) {
 		f := box.folders[dir]
-		f.hidden = box.top != "" && !box.shows(dir) || box.way == asAccountCopy && f.converted
+		isOutside := box.top != "" && !box.shows(dir)
+		f.hidden = isOutside || box.way == asAccountCopy && f.converted
 		if f.hidden {
 			hidden, converted = append(hidden, dir), converted || f.converted
 		}

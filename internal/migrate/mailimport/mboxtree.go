@@ -124,7 +124,8 @@ func (w *walker) convert(dir *entry, entries []fs.DirEntry) error {
 		return w.convertEach(dir, l, slices.Concat(l.mboxes, l.empty))
 	}
 	explicit := w.opt.Mbox == Account && dir.rel == "."
-	account := explicit || dir.rel == "." && (w.intoMailbox || isMaildirName(w.opt.Dst)) && !l.has(homeNames...)
+	fillsMailbox := dir.rel == "." && (w.intoMailbox || isMaildirName(w.opt.Dst))
+	account := explicit || fillsMailbox && !l.has(homeNames...)
 	w.mailOnly = w.mailOnly || account && w.intoMailbox
 	known := account || l.looksLikeFolders()
 	if !account && l.isHome() && (dir.rel != "." || l.has(homeNames...) || len(l.mboxes) == 0) {
@@ -287,7 +288,8 @@ func (w *walker) collectDir(t *mailTree, path string, parent []string) (whole bo
 		return false
 	}
 	before := *t
-	if isEmpty := len(entries) == 0 || l.thunderbirds && len(l.emls) == 0; isEmpty && !subfolders {
+	isEmpty := len(entries) == 0 || l.thunderbirds && len(l.emls) == 0
+	if isEmpty && !subfolders {
 		t.folders = append(t.folders, folder{src: path, levels: levels})
 	}
 	whole = w.collect(t, l, levels)

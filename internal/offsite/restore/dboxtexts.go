@@ -203,7 +203,8 @@ func (c *textCheck) differentForDovecot(ctx context.Context, pairs []messagePair
 		was, wasErr := source.TextSum(ctx, p.old)
 		is, isErr := c.live.TextSum(ctx, p.live)
 		justDeleted := isErr == nil && is == ""
-		if wasErr == nil && isErr == nil && was == is || justDeleted {
+		isSame := wasErr == nil && isErr == nil && was == is
+		if isSame || justDeleted {
 			inARow = 0
 		} else {
 			different, inARow = append(different, p), inARow+1

@@ -73,7 +73,8 @@ func (m *merger) unlessErased(ctx context.Context, rd *reader, e rootEntry, rest
 	if err = rd.checkNotErased(ctx, e); err == nil {
 		path, err = restore()
 	}
-	if intoOther := m.r.opt.Account != "" || m.Folder.Account(path) != path; err == nil && intoOther && !m.DryRun {
+	intoOther := m.r.opt.Account != "" || m.Folder.Account(path) != path
+	if err == nil && intoOther && !m.DryRun {
 		return path, rd.checkCopy(ctx, e, m.Folder.Account(path))
 	}
 	if !errors.Is(err, errErasedSince) || mountpoint.Within(m.Mount.Path, path) {

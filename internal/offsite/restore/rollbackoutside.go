@@ -205,7 +205,8 @@ func (m *merger) reportChangedSettings(dir, why string) {
 func (m *merger) reportChangedMail(top, why string) {
 	err := filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
 		holdsMail := maildir.IsMessagePath(path) || maildir.IsDboxFile(path) || filepath.Base(path) == maildir.IndexLogFile
-		if counts := path == top || err == nil && (e.IsDir() || holdsMail); counts && m.reportChanged(path, why) {
+		isFolderOrMail := err == nil && (e.IsDir() || holdsMail)
+		if (path == top || isFolderOrMail) && m.reportChanged(path, why) {
 			return filepath.SkipAll
 		} else if onmount.IsMissing(err) {
 			return nil

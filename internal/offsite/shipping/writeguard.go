@@ -49,7 +49,8 @@ type gate struct {
 // pass takes an empty name for a deletion.
 func (g *gate) pass(ctx context.Context, name string) error {
 	prunes := name == "" || ship.IsWrittenByPrune(name)
-	if g.access == asOwner || g.access == asPruner && prunes || ship.IsRepairRequest(name) {
+	isEntitled := g.access == asOwner || g.access == asPruner && prunes
+	if isEntitled || ship.IsRepairRequest(name) {
 		return nil
 	}
 	if !g.lacksBackups.Load() {

@@ -71,7 +71,8 @@ func (s *survey) findOutside(ctx context.Context, erased []*life, inner []*copie
 	for _, l := range erased {
 		f.isErased[l] = true
 		f.addOldCopies(l)
-		if !l.isAccount() && (l.newest.Files == 0 || l.parent != nil && l.parent.wanted) { // a home can lie above the accounts
+		goesWithParent := l.parent != nil && l.parent.wanted
+		if !l.isAccount() && (l.newest.Files == 0 || goesWithParent) { // a home can lie above the accounts
 			continue
 		}
 		own := s.addresses(l)
@@ -157,7 +158,9 @@ func (f *finder) addDovecot(ctx context.Context, address string, lives []*life) 
 	f.addParts(ctx, account, parts, lives)
 	usesDovecot := false
 	for _, l := range lives {
-		usesDovecot = l.where == inStore && l.path == address && f.inspect(l) || usesDovecot
+		if l.where == inStore && l.path == address && f.inspect(l) {
+			usesDovecot = true
+		}
 	}
 	if isUndescribed := errors.Is(err, doveadm.ErrUndescribed); err != nil && (usesDovecot || !isUndescribed) {
 		f.add(&Outside{Name: "Dovecot's other directories", Stays: terminal.OneLine(err), nameless: isUndescribed || account != f.Path})
@@ -169,7 +172,9 @@ func (f *finder) addParts(ctx context.Context, account string, parts []doveadm.L
 		o := &Outside{Name: "Dovecot's " + part.Name, Path: part.Path, nameless: account != f.Path}
 		isPattern, rival := strings.Contains(part.Path, "%"), f.otherUserOf(part, account)
 		part.Own = part.Own && rival == ""
-		if _, err := os.Lstat(part.Path); errors.Is(err, fs.ErrNotExist) && !isPattern || part.Own && f.addStored(part.Path) {
+		_, err := os.Lstat(part.Path)
+		isAbsent := errors.Is(err, fs.ErrNotExist) && !isPattern
+		if isAbsent || part.Own && f.addStored(part.Path) {
 			continue
 		}
 		switch {
@@ -251,7 +256,8 @@ func (o *Outside) remove() {
 // place looks at the place again.
 func (o *Outside) place() Place {
 	p := Place{Name: o.Title(), State: Unknown, Detail: o.Stays}
-	remains := slices.ContainsFunc(o.files, exists) || !o.isShared && o.Path != "" && exists(o.Path)
+	hasOwnPath := !o.isShared && o.Path != ""
+	remains := slices.ContainsFunc(o.files, exists) || hasOwnPath && exists(o.Path)
 	switch {
 	case o.failure != nil:
 		p.State, p.Detail = Present, terminal.OneLine(o.failure)

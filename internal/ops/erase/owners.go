@@ -58,7 +58,8 @@ func (s *survey) successors(lives []*life) map[*life]*life {
 			if earlier == nil || earlier.where == inStore || passed[earlier] { // so there is no loop
 				continue
 			}
-			if other := found[earlier]; other == nil || l.where == inStore && l.inside && !other.inside {
+			isLiveInside := l.where == inStore && l.inside
+			if other := found[earlier]; other == nil || isLiveInside && !other.inside {
 				found[earlier] = l
 			}
 		}

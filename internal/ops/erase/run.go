@@ -96,7 +96,8 @@ func (p *Plan) newRecords() ship.Erasures {
 		}
 	}
 	for _, o := range p.Outside {
-		if mayStay := o.Stays != "" || o.Doubt != ""; mayStay && o.nameless && !slices.Contains(records[0].Left, o.Name) {
+		mayStay := o.Stays != "" || o.Doubt != ""
+		if mayStay && o.nameless && !slices.Contains(records[0].Left, o.Name) {
 			records[0].Left = append(records[0].Left, o.Name)
 		}
 	}

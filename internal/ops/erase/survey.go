@@ -230,8 +230,11 @@ func (s *survey) link() {
 			}
 		}
 		for _, l := range s.lives {
+			if l.wanted {
+				continue
+			}
 			continues := related.hasAny(l.former) || s.recorded.hasAny(l.former)
-			if !l.wanted && (continues || related.hasAny(l.ids) || s.mayBeTouched(l)) {
+			if continues || related.hasAny(l.ids) || s.mayBeTouched(l) {
 				l.wanted, s.wanted[l.id().Ino], s.again, found = true, true, true, true
 			}
 		}

@@ -28,7 +28,8 @@ func (m *Service) KeyHolders(ctx context.Context, none monapi.None) ([]monapi.Cl
 // keyUsers omits the clients that do not report their keys because they serve no mail.
 func keyUsers(clients []monapi.ClientInfo) []monapi.ClientInfo {
 	return slices.DeleteFunc(clients, func(c monapi.ClientInfo) bool {
-		return c.Revoked || c.Keys == nil && c.Kind != monapi.MountClient && c.Kind != monapi.GatewayClient
+		servesMail := c.Kind == monapi.MountClient || c.Kind == monapi.GatewayClient
+		return c.Revoked || c.Keys == nil && !servesMail
 	})
 }
 
