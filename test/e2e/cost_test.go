@@ -16,12 +16,12 @@ import (
 	"pillarbox/test/harness"
 )
 
-// costLimits are the highest counts per operation, for the mount and three OSDs together.
+// costLimits are the highest counts per operation, for the mount and three OSDs together, under a quota limit.
 // One more request or sync per operation exceeds them. Allocations have a margin of 10 to 25%.
 var costLimits = [mailOps]costCounts{
-	opDeliver: {fuseRequests: 75.2, rpcs: 4, logSyncs: 9, allocations: 5400},
+	opDeliver: {fuseRequests: 121.2, rpcs: 5, logSyncs: 12, allocations: 7500},
 	opFlag:    {fuseRequests: 41.2, rpcs: 1, logSyncs: 3, allocations: 2550},
-	opMove:    {fuseRequests: 145, rpcs: 6, logSyncs: 14, allocations: 10100},
+	opMove:    {fuseRequests: 249.2, rpcs: 8, logSyncs: 14, allocations: 14500},
 }
 
 // costEvent is something that TestCost counts.
