@@ -28,6 +28,8 @@ type State struct {
 	ControlFiles []objstore.Ino `json:"control_files,omitempty"`
 	MapLogs      []objstore.Ino `json:"map_logs,omitempty"`
 	ListLogs     []objstore.Ino `json:"list_logs,omitempty"`
+
+	ReplacedMdboxFiles []objstore.Ino `json:"replaced_mdbox_files,omitempty"`
 }
 
 // HandleState is what the successor needs to know about a handle.
@@ -95,6 +97,7 @@ func (fs *FS) Describe(s *State) {
 	s.Volumes = fs.Known(func(objstore.VolumeID) bool { return true })
 	s.Held = fs.table.forgetAll()
 	kinds := fs.mutable.byKind()
+	s.ReplacedMdboxFiles = kinds[replacedMdboxData]
 	if s.MapLogs = kinds[mapLog]; fs.throughControl.Load() {
 		s.ControlFiles, s.ListLogs = kinds[controlFile], kinds[listLog]
 	}
@@ -142,7 +145,7 @@ func (fs *FS) Resume(s *State) {
 	for _, vol := range s.Volumes {
 		fs.touch(vol)
 	}
-	for kind, inos := range map[fileKind][]objstore.Ino{controlFile: s.ControlFiles, mapLog: s.MapLogs, listLog: s.ListLogs} {
+	for kind, inos := range map[fileKind][]objstore.Ino{controlFile: s.ControlFiles, mapLog: s.MapLogs, listLog: s.ListLogs, replacedMdboxData: s.ReplacedMdboxFiles} {
 		for _, ino := range inos {
 			fs.mutable.set(ino, kind)
 		}

@@ -39,6 +39,8 @@ const (
 	message     // it has had a message's name in one of those
 	appendable  // the leader does not take it for a message
 	notMail     // neither does the FS
+
+	replacedMdboxData // another file has taken the name of this mdboxData
 )
 
 func (k fileKind) isControl() bool { return k == controlFile || k == mapLog || k == listLog }
@@ -59,6 +61,24 @@ func (m *mutableFiles) note(name string, ino objstore.Ino) {
 	default:
 		m.set(ino, controlFile)
 	}
+}
+
+// noteReplaced takes the events of changes. That of a rename precedes the one of the file that it has replaced.
+func (m *mutableFiles) noteReplaced(events []objstore.Event) {
+	for i := 1; i < len(events); i++ {
+		move, over := events[i-1], events[i]
+		if move.Kind != objstore.Moved || !maildir.IsMdboxFile(maildir.MdboxStorage, move.NewName) {
+			continue
+		}
+		if over.Kind == objstore.Touched && over.Ino != move.Ino && m.kind(over.Ino) == mdboxData {
+			m.set(over.Ino, replacedMdboxData)
+		}
+	}
+}
+
+// IsReplacedMdboxFile reports whether a rename on any host has taken the name of a file with mdbox messages.
+func (fs *FS) IsReplacedMdboxFile(ino objstore.Ino) bool {
+	return fs.mutable.kind(ino) == replacedMdboxData
 }
 
 func (m *mutableFiles) set(ino objstore.Ino, kind fileKind) {

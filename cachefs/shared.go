@@ -314,6 +314,7 @@ func (fs *FS) Told(p objstore.Push, ack func(objstore.Ack)) {
 		return
 	}
 	fs.loseOverridden(p.Events)
+	fs.mutable.noteReplaced(p.Events)
 	a := objstore.Ack{Seq: p.Seq}
 	k := fs.shared.kernel()
 	var drop []objstore.Ino

@@ -33,7 +33,12 @@ func (g *Guard) ChangeData(ctx context.Context, thread uint32, ino objstore.Ino,
 		}
 		return g.lockFiles.GuardFile(ctx, thread, ino)
 	}
-	return g.change(thread, ino.Volume(), check, run)
+	return g.change(thread, ino.Volume(), check, func(ctx context.Context) error {
+		if err := run(ctx); err != nil {
+			return err
+		}
+		return g.checkReplaced(thread, ino) // afterwards, because the repair may have begun meanwhile
+	})
 }
 
 // CreateFunc is cachefs.FS.Create or CreateExempt.
@@ -109,7 +114,9 @@ func (g *Guard) Rename(ctx context.Context, thread uint32, c objstore.Rename) er
 		}
 		return ctx, err
 	}
-	return g.change(thread, c.OldParent.Volume(), check, func(ctx context.Context) error { return g.lockFiles.Rename(ctx, thread, c) })
+	return g.change(thread, c.OldParent.Volume(), check, func(ctx context.Context) error {
+		return g.guardRepair(ctx, thread, c, func() error { return g.lockFiles.Rename(ctx, thread, c) })
+	})
 }
 
 // checkName returns the context for removing or replacing a name. A fenced process may do that

@@ -46,7 +46,8 @@
 // receive the error. A refused read, sync, lock or stat kicks too.
 //
 // After an interrupted copy, Dovecot must rebuild an mdbox (maplock.go, and maplogs.go on a single node).
-// In a cluster, deliveries then write new files (rebuilds.go).
+// In a cluster, deliveries then write new files (rebuilds.go). A rebuild must not replace a storage file by an
+// outdated copy (repairs.go).
 //
 // # Reports of losses
 //

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 
 	"pillarbox/cachefs"
 	"pillarbox/fusefs/caller"
@@ -30,6 +31,8 @@ type KernelCache interface {
 	DropDir(dir objstore.Ino)
 	// DropAttrs invalidates an inode's attributes.
 	DropAttrs(objstore.Ino)
+	// BeforeHiddenOpen precedes an open that the kernel does not see.
+	BeforeHiddenOpen(objstore.Ino)
 }
 
 // Guard fences the processes of one mount. Each thread that its methods take must be waiting for
@@ -46,6 +49,7 @@ type Guard struct {
 	bars      barTable
 	reports   lossReports
 	maps      mapLocks
+	repairing sync.Map // the inodes of the mdbox files that Dovecot is replacing
 }
 
 // New returns a guard that holds the lock files in the journal.
