@@ -286,7 +286,7 @@ func TestImportOfSiteTestsKeys(t *testing.T) {
 	}
 	for _, format := range []string{"maildir", "sdbox", "mdbox"} {
 		t.Run(format, func(t *testing.T) {
-			storage := "mail_plugins = quota mail_crypt\nmail_location = " + format + ":~/Maildir\n"
+			storage := "mail_plugins = quota mail_crypt zlib\nmail_location = " + format + ":~/Maildir\n"
 			var u layoutUser
 			for _, key := range []string{"old", "new"} {
 				u = newLayoutUser(t, s, storage+keys("", key))
@@ -306,6 +306,10 @@ func TestImportOfSiteTestsKeys(t *testing.T) {
 				t.Errorf("Dovecot shows:\n%s", texts)
 			}
 			withOneKey.importInto(t, true, "keys: it lacks the private key;", src, filepath.Dir(u.home))
+			u.dovecot = startDovecot(t, &site{base: newBase(t), mail: s.mail, dovecotSettings: strings.Replace(storage, " zlib", "", 1) + keys("", "new")})
+			for _, warning := range []string{"it lacks the private key", "it may also be compressed"} {
+				u.importInto(t, true, warning, src, filepath.Dir(u.home), "--dry-run")
+			}
 		})
 	}
 }

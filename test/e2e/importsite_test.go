@@ -76,6 +76,7 @@ mail_driver = maildir
 mail_path = ~/Maildir
 mail_plugins {
   mail_crypt = yes
+  mail_compress = yes
 }
 crypt_global_public_key_file = LOCAL/public.pem
 crypt_global_private_key main {

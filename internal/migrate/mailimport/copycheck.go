@@ -29,8 +29,10 @@ type copyCheck struct {
 
 	account  string           // of the last entry; the walk finishes one before the next
 	user     *dovecot.Mailbox // nil if the account needs no further look
+	reasons  map[string]bool  // of the obstacles in its texts
+	misfits  bool             // checkPlace has found an obstacle
 	keys     map[string]bool  // of mail_crypt, which Dovecot has shown to have for this user
-	untested []Notice         // they come last, so that they hide no other obstacle
+	doubts   []Notice         // they come last, so that they hide no other obstacle
 	unserved []string         // the accounts in which Dovecot does not look for mail
 }
 
@@ -42,7 +44,7 @@ func newCopyCheck(o *Options, box *mailbox, j *journal, note func(Notice)) *copy
 	return &copyCheck{opt: o, box: box, journal: j, note: note, codings: map[string]codings{}}
 }
 
-// check notes the first obstacle of each account. The receiver may be nil.
+// check notes the obstacles of each account. The receiver may be nil.
 func (c *copyCheck) check(ctx context.Context, e *entry) {
 	if c == nil {
 		return
@@ -54,13 +56,38 @@ func (c *copyCheck) check(ctx context.Context, e *entry) {
 	case !isFile, folderOfMessage(path) == "" && !maildir.IsDboxFile(path):
 		return
 	}
-	err := c.enter(ctx, c.opt.Store.AccountOf(path))
-	if err == nil && c.user != nil {
-		err = c.checkMail(ctx, e, path)
-	}
-	if err != nil {
+	if err := c.enter(ctx, c.opt.Store.AccountOf(path)); err != nil {
 		c.user, c.codings[c.account] = nil, unknownCodings
-		c.note(Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: err.Error()})
+		c.obstacle(e, err)
+	}
+	if c.user == nil {
+		return
+	}
+	if isFile {
+		c.checkTexts(ctx, e)
+	}
+	if c.misfits {
+		return
+	}
+	if err := c.checkPlace(e, path); err != nil {
+		c.misfits = true
+		c.obstacle(e, err)
+	}
+}
+
+// obstacle notes a reason once for each account. One must not hide another, because --force accepts all.
+func (c *copyCheck) obstacle(e *entry, reason error) {
+	if !c.reasons[reason.Error()] {
+		c.reasons[reason.Error()] = true
+		c.note(Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: reason.Error()})
+	}
+}
+
+// untested is obstacle for something that cannot be examined.
+func (c *copyCheck) untested(e *entry, reason string) {
+	if !c.reasons[reason] {
+		c.reasons[reason] = true
+		c.doubts = append(c.doubts, Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: reason})
 	}
 }
 
@@ -69,7 +96,8 @@ func (c *copyCheck) enter(ctx context.Context, account string) (err error) {
 	if account == c.account {
 		return nil
 	}
-	c.account, c.user, c.keys = account, nil, map[string]bool{}
+	c.account, c.user, c.misfits = account, nil, false
+	c.keys, c.reasons = map[string]bool{}, map[string]bool{}
 	if account == "" {
 		return nil
 	}
@@ -97,7 +125,7 @@ func (c *copyCheck) finish() (unconfirmed string) {
 	if c == nil {
 		return ""
 	}
-	for _, n := range c.untested {
+	for _, n := range c.doubts {
 		c.note(n)
 	}
 	if len(c.unserved) == 0 {
@@ -107,16 +135,14 @@ func (c *copyCheck) finish() (unconfirmed string) {
 		plural.Count(len(c.unserved), "account", "accounts"), c.unserved[0])
 }
 
-// checkMail takes the path that a file of mail will have.
-func (c *copyCheck) checkMail(ctx context.Context, e *entry, path string) error {
+// checkPlace takes the path that a file of mail will have.
+func (c *copyCheck) checkPlace(e *entry, path string) error {
 	if e.kind == mboxKind {
 		if way, err := c.user.Way(dovecot.AddMail); err != nil {
 			return err
 		} else if way != dovecot.Files {
 			return fmt.Errorf("because of Dovecot's setting %s, import the mail of each user by itself", c.user.Why(dovecot.AddMail))
 		}
-	} else if err := c.checkTexts(ctx, e); err != nil {
-		return err
 	}
 	isOnePlainMaildir := c.box.user != nil && c.box.way == asFiles // see checkMailbox
 	if isOnePlainMaildir || !c.isServed() || c.isPublic(path) {

@@ -41,9 +41,7 @@ func keyIDOf(head []byte) string {
 // checkKey has Dovecot decrypt a temporary copy of one of a file's messages.
 func (c *copyCheck) checkKey(ctx context.Context, e *entry, text io.Reader) error {
 	if why := whyKeysAreUntestable(c.user); why != "" {
-		if len(c.keys) == 1 { // once for each account
-			c.untested = append(c.untested, Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: "it is encrypted, and its key cannot be tested, because " + why})
-		}
+		c.untested(e, "it is encrypted, and its key cannot be tested, because "+why)
 		return nil
 	}
 	user, err := c.opt.Dovecot.User(ctx, c.account)

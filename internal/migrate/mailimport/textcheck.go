@@ -70,21 +70,24 @@ func (c *copyCheck) isUnchanged(e *entry) bool {
 }
 
 // checkTexts checks each message of a file.
-func (c *copyCheck) checkTexts(ctx context.Context, e *entry) error {
+func (c *copyCheck) checkTexts(ctx context.Context, e *entry) {
 	if earlier := c.journal.codings(c.account); earlier.suit(c.user) && c.isUnchanged(e) {
 		c.codings[c.account] |= earlier
-		return nil
+		return
 	}
 	f, err := openFile(e.src, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK)
 	if err != nil {
-		return nil //nolint:nilerr // the copy reports it
+		return // the copy reports it
 	}
 	defer func() { _ = f.Close() }() // it was only read
 	texts, err := storedTexts(f, e)
 	for i := 0; err == nil && i < len(texts); i++ {
 		err = c.checkText(ctx, e, texts[i])
 	}
-	return err
+	if err != nil {
+		c.codings[c.account] = unknownCodings
+		c.obstacle(e, err)
+	}
 }
 
 // storedTexts returns a Maildir message, or the intact messages of a dbox file.
@@ -100,6 +103,7 @@ func storedTexts(f *os.File, e *entry) (texts []*io.SectionReader, _ error) {
 }
 
 // checkText compares the encryption and the compression of a message with Dovecot's plugins and keys.
+// It fails only if it cannot read the message.
 func (c *copyCheck) checkText(ctx context.Context, e *entry, text *io.SectionReader) error {
 	const headerSize = 512 // covers the ID of the first key
 	head, err := io.ReadAll(io.NewSectionReader(text, 0, headerSize))
@@ -107,19 +111,35 @@ func (c *copyCheck) checkText(ctx context.Context, e *entry, text *io.SectionRea
 		return err
 	}
 	c.codings[c.account] |= codingsOf(head)
-	switch m := c.user; {
-	case m.Encrypted && !isEncrypted(head):
-		return fmt.Errorf("it is not encrypted, and a copy would stay so, although mail_crypt encrypts the mail of %s; to have Dovecot encrypt it, import that user's Maildir or export by itself", m.User)
+	m := c.user
+	if m.Encrypted && !isEncrypted(head) {
+		c.obstacle(e, fmt.Errorf("it is not encrypted, and a copy would stay so, although mail_crypt encrypts the mail of %s; to have Dovecot encrypt it, import that user's Maildir or export by itself, and convert a dbox to a Maildir first", m.User))
+	}
+	switch {
 	case !c.isServed():
-	case !m.Decrypts && isEncrypted(head):
-		return fmt.Errorf("it is encrypted, and Dovecot does not load mail_crypt for %s; give Dovecot that plugin and the source's keys", m.User)
+	case isEncrypted(head):
+		c.checkEncrypted(ctx, e, keyIDOf(head), text)
 	case !m.Decompresses && isCompressed(head):
-		return fmt.Errorf("it is compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin", m.User)
-	case isEncrypted(head) && !c.keys[keyIDOf(head)]:
-		c.keys[keyIDOf(head)] = true
-		return c.checkKey(ctx, e, text)
+		c.obstacle(e, fmt.Errorf("it is compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin", m.User))
 	}
 	return nil
+}
+
+func (c *copyCheck) checkEncrypted(ctx context.Context, e *entry, key string, text io.Reader) {
+	m := c.user
+	if !m.Decrypts {
+		c.obstacle(e, fmt.Errorf("it is encrypted, and Dovecot does not load mail_crypt for %s; give Dovecot that plugin and the source's keys", m.User))
+		return
+	}
+	if !c.keys[key] {
+		c.keys[key] = true
+		if err := c.checkKey(ctx, e, text); err != nil {
+			c.obstacle(e, err)
+		}
+	}
+	if !m.Decompresses { // only the decryption of every message could rule that out
+		c.untested(e, fmt.Sprintf("it is encrypted, so it may also be compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin, which by itself compresses nothing", m.User))
+	}
 }
 
 // isCompressed knows the formats of Dovecot: gzip, bzip2, Zstandard, xz and LZ4.

@@ -1,7 +1,9 @@
 package rescue
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path"
 
@@ -32,7 +34,7 @@ func (r *rescuer) keepPrefix(ctx context.Context, dir *node) error {
 }
 
 // noteBucket says how the owner of a bucket reaches the objects that are saved in a directory.
-func (a *account) noteBucket(ctx context.Context, dir *node) {
+func (a *account) noteBucket(ctx context.Context, dir *node, files []*node) {
 	owner, err := a.from.source().BucketOwner(ctx, a.top.attr.Ino.Volume())
 	if err != nil {
 		a.fail(a.top.path(), fmt.Errorf("if it is a bucket, its settings are lost: %w", err), false)
@@ -42,9 +44,29 @@ func (a *account) noteBucket(ctx context.Context, dir *node) {
 	}
 	bucket := a.target.path()
 	if dir != a.target {
-		a.note(&a.report.Notes, fmt.Sprintf("the objects in %s get their keys only after you copy them into %s with 'rsync -aX --ignore-existing'", dir.path(), bucket))
+		from, to := path.Join(cmp.Or(a.opt.Mount, "MOUNT"), dir.path()), path.Join(cmp.Or(a.opt.Mount, "MOUNT"), bucket)
+		a.note(&a.report.Notes, fmt.Sprintf("the objects in %s get their keys only after: rsync -aX --ignore-existing %q %q", dir.path(), from+"/", to))
+		a.noteTakenKeys(ctx, dir, files)
 	}
 	if ino, err := a.resolve(ctx, a.target, false); err != nil || ino != a.top.attr.Ino {
 		a.note(&a.report.Notes, fmt.Sprintf("the S3 user %s owns the new bucket %s only after: pillarbox s3 grant %[2]s %[1]s write", owner, path.Base(bucket)))
 	}
+}
+
+// noteTakenKeys names the saved objects that a copy would skip.
+func (a *account) noteTakenKeys(ctx context.Context, dir *node, files []*node) {
+	for _, n := range files {
+		if a.isTaken(ctx, a.moved(n, a.target)) {
+			a.note(&a.report.Notes, fmt.Sprintf("another object has the key of %s, so rsync skips it; choose one before you delete that directory", a.moved(n, dir).path()))
+		}
+	}
+}
+
+// isTaken reports whether the new primary may have a file at a path, or in the place of a directory above it.
+func (a *account) isTaken(ctx context.Context, file *node) bool {
+	dir, err := a.resolve(ctx, file.parent, false)
+	if err == nil {
+		_, err = a.to.Lookup(ctx, dir, file.name)
+	}
+	return !errors.Is(err, objstore.NotFound)
 }

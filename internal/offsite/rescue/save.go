@@ -64,7 +64,7 @@ func (a *account) saveInto(ctx context.Context, dir *node, files []*node, set sa
 		}
 	}
 	if len(files) > 0 {
-		a.noteBucket(ctx, dir)
+		a.noteBucket(ctx, dir, files)
 	}
 	for box, format := range changed {
 		a.note(&a.report.Imports, Mailbox{format, a.moved(box, dir).path()})
