@@ -2,6 +2,7 @@ package writebehind
 
 import (
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +20,9 @@ func TestAcquireWaitsForChangesInFlight(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		go acquire(m)
+		var first sync.WaitGroup
+		first.Go(func() { acquire(m) })
+		defer first.Wait()
 		synctest.Wait()
 		time.AfterFunc(testRoundTrip, func() { earlier.Prepare(0, 0); earlier.Finish(objstore.Result{}, nil) })
 		if second, err := m.q.BeginAcquire(t.Context(), 1); second != nil || err != nil {
