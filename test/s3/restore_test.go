@@ -32,6 +32,10 @@ func TestRestoreOfBucket(t *testing.T) {
 		if _, missing := os.Stat(bucket); err == nil || missing == nil || !strings.Contains(string(out), "create it again through S3") {
 			t.Fatalf("%s without the bucket: %v, and its directory: %v\n%s", command[0], err, missing, out)
 		}
+		out, err = exec.Command(harness.Binary(t), "restore", "--key-file", keys, "--from", backups, "--account", "objects", "--to", bucket).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "in place of --account") {
+			t.Fatalf("restore --account in the bucket's place: %v\n%s", err, out)
+		}
 		s.aws("s3", "mb", "s3://objects")
 		harness.Run(t, append(command, "--same-owner")...)
 		for _, key := range objects {

@@ -89,7 +89,7 @@ func (s Source) CopyXattrs(ctx context.Context, from objstore.Ino, to mailmerge.
 
 func (s Source) copies(attr string) bool {
 	if objstore.IsGatewayAttr(attr) {
-		return !s.OmitsRecords && attr != objstore.S3BucketAttr // see mailmerge.RefuseBucket
+		return !s.OmitsRecords
 	}
 	return !strings.HasPrefix(strings.TrimPrefix(attr, "trusted."), "pillarbox.")
 }

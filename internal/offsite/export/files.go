@@ -128,6 +128,9 @@ func (p byPath) Ino() (objstore.Ino, error) {
 }
 
 func (p byPath) SetXattr(_ context.Context, name string, value []byte) error {
+	if name == objstore.S3BucketAttr { // a copy is no bucket, and a new bucket keeps its own record
+		return nil
+	}
 	if err := unix.Lsetxattr(string(p), name, value, 0); !errors.Is(err, unix.ENOTSUP) {
 		return err
 	}

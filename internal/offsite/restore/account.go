@@ -47,7 +47,7 @@ func (r *driver) restoreAccount(ctx context.Context, s *source) error {
 		if !inPlace && !lost {
 			r.result.Account, err = rd.exportCopy(ctx, account, to, opt)
 		} else if err = mailmerge.RefuseBucket(ctx, direct.Source{FS: rd.fs}, account.ino.Volume(), to.Dir); err != nil {
-			return err
+			return fmt.Errorf("%w, and with that path in place of --account and --to", err)
 		} else if opt.Above, err = rd.above(ctx, account.ino); err == nil {
 			r.result.Account, unskipped, err = rd.exportLive(ctx, to, opt, "")
 		}
