@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/objstore"
 	"pillarbox/objstore/locks"
 )

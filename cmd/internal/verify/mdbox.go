@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"pillarbox/internal/mailserver/dboxfile"
+	"pillarbox/internal/core/dboxfile"
 )
 
 const mdboxVersion = "2 M1e "

@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"pillarbox/cachefs"
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/mon/monapi"
 	"pillarbox/objstore"
 	"pillarbox/objstore/pool"

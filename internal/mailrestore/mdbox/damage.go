@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"pillarbox/internal/mailserver/dboxfile"
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/mailserver/doveadm"
 )
 

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"pillarbox/internal/mailserver/dboxfile"
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/mailserver/doveadm"
 )
 

@@ -18,9 +18,9 @@ import (
 	"strconv"
 	"time"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/merge"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/objstore"
 )

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/onmount"
-	"pillarbox/internal/mailserver/dboxfile"
 )
 
 // isNewer reports whether a message was first stored, or first committed, after the backup.

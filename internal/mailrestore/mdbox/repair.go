@@ -10,10 +10,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/wait"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/onmount"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/objstore"
 )

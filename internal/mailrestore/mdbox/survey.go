@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/onmount"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/internal/mailserver/doveadm"
 	"pillarbox/objstore"
 )

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/objstore"
 )
 

@@ -11,11 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/direct"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/snapshot"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/objstore"
 	"pillarbox/test/harness"
 )

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/objstore"
 )
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/objstore"
 )
 

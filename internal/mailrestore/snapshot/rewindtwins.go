@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/mailrestore/mailmerge"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/objstore"
 )
 

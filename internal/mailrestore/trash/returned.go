@@ -12,11 +12,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/host/mountpoint"
 	"pillarbox/internal/mailrestore/mailmerge"
 	"pillarbox/internal/mailrestore/merge"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/objstore"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/internal/mailserver/dovecot"
 )
 

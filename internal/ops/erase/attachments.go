@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/internal/mailserver/doveadm"
 )
 

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailserver/dboxfile"
 	"pillarbox/internal/offsite"
 	"pillarbox/objstore"
 	"pillarbox/objstore/ship"
