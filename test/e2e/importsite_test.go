@@ -107,3 +107,26 @@ crypt_global_private_key main {
 		})
 	}
 }
+
+// TestImportOfXzSite has a format that Dovecot 2.3 reads, and 2.4 does not.
+func TestImportOfXzSite(t *testing.T) {
+	harness.Long(t)
+	for _, setup := range []storageSetup{
+		{name: "2.3", settings: "mail_location = maildir:~/Maildir\nmail_plugins = zlib\n"},
+		{name: "2.4", v24: true, settings: "mail_driver = maildir\nmail_path = ~/Maildir\nmail_plugins {\nmail_compress = yes\n}\n"},
+	} {
+		t.Run(setup.name, func(t *testing.T) {
+			setup.account, setup.root, setup.settings = usualAccount, "Maildir", personalFolders(".", "subscribe", usualFolders...)+setup.settings
+			u := &setupUser{setupSite: startSetupSite(t, setup), t: t, name: "import"}
+			u.fill()
+			for i, program := range []string{"gzip", "xz"} {
+				must(t, u.uid, "sh", "-c", `printf 'Subject: old\n\ntext\n' | $0 >"$1"`, program, fmt.Sprintf("%s/Maildir/cur/170000000%d.old:2,", u.accountDir(), i))
+			}
+			u.useStore(t)
+			out, err := u.try("import", "--dovecot-conf", u.dovecot.conf, u.old+"/example.org", u.store.mail+"/example.org")
+			if refused := err != nil; refused != setup.v24 || refused != strings.Contains(out, "compressed with xz, and this Dovecot does not read") || strings.Contains(out, "gzip") {
+				t.Errorf("%v:\n%s", err, out)
+			}
+		})
+	}
+}

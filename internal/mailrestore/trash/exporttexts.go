@@ -1,6 +1,7 @@
 package trash
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,10 @@ import (
 // An export has each file as it is stored. For a Maildir message that is compressed or encrypted, it also has the text.
 const textPart = "text"
 
+const magicSize = 16
+
+var errStillEncoded = errors.New("this Dovecot lacks the plugin or the format, and shows it as it is stored")
+
 // encoded is an exported message that only Dovecot can read.
 type encoded struct {
 	name  string // in the export
@@ -34,7 +39,7 @@ func (x *export) addText(accountOf func() string, name string, mtime time.Time) 
 		return err
 	}
 	defer func() { _ = f.Close() }() // it was only read
-	start := make([]byte, 16)
+	start := make([]byte, magicSize)
 	n, err := f.ReadAt(start, 0)
 	if err != nil && err != io.EOF {
 		return err
@@ -90,7 +95,12 @@ func (x *export) decode(ctx context.Context, u *doveadm.User, batch []encoded) e
 			if err != nil {
 				return err
 			}
-			done[i], failure = true, x.writeText(batch[i].name, batch[i].mtime, text)
+			shown := bufio.NewReader(text)
+			start, _ := shown.Peek(magicSize) // the copy reports an error
+			if mailmerge.Wrapping(string(start)) != "" {
+				return errStillEncoded
+			}
+			done[i], failure = true, x.writeText(batch[i].name, batch[i].mtime, shown)
 			return failure
 		})
 	})

@@ -27,11 +27,14 @@ type copyCheck struct {
 	note    func(Notice)
 	codings map[string]codings // by account
 
+	readable  codings // the compressions that Dovecot has read
+	unsampled bool    // no Dovecot has run to read another one
+
 	account  string           // of the last entry; the walk finishes one before the next
 	user     *dovecot.Mailbox // nil if the account needs no further look
 	reasons  map[string]bool  // of the obstacles in its texts
 	misfits  bool             // checkPlace has found an obstacle
-	keys     map[string]bool  // of mail_crypt, which Dovecot has shown to have for this user
+	sampled  map[string]bool  // the keys and compressions that were tested for this user
 	doubts   []Notice         // they come last, so that they hide no other obstacle
 	unserved []string         // the accounts in which Dovecot does not look for mail
 }
@@ -75,19 +78,18 @@ func (c *copyCheck) check(ctx context.Context, e *entry) {
 	}
 }
 
-// obstacle notes a reason once for each account. One must not hide another, because --force accepts all.
-func (c *copyCheck) obstacle(e *entry, reason error) {
-	if !c.reasons[reason.Error()] {
-		c.reasons[reason.Error()] = true
-		c.note(Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: reason.Error()})
-	}
-}
+func (c *copyCheck) obstacle(e *entry, reason error) { c.once(e, reason, c.note) }
 
 // untested is obstacle for something that cannot be examined.
-func (c *copyCheck) untested(e *entry, reason string) {
-	if !c.reasons[reason] {
-		c.reasons[reason] = true
-		c.doubts = append(c.doubts, Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: reason})
+func (c *copyCheck) untested(e *entry, reason error) {
+	c.once(e, reason, func(n Notice) { c.doubts = append(c.doubts, n) })
+}
+
+// once notes a reason once for each account. One must not hide another, because --force accepts all.
+func (c *copyCheck) once(e *entry, reason error, note func(Notice)) {
+	if !c.reasons[reason.Error()] {
+		c.reasons[reason.Error()] = true
+		note(Notice{Kind: Warning, Path: e.src, Obstacle: true, Reason: reason.Error()})
 	}
 }
 
@@ -97,7 +99,7 @@ func (c *copyCheck) enter(ctx context.Context, account string) (err error) {
 		return nil
 	}
 	c.account, c.user, c.misfits = account, nil, false
-	c.keys, c.reasons = map[string]bool{}, map[string]bool{}
+	c.sampled, c.reasons = map[string]bool{}, map[string]bool{}
 	if account == "" {
 		return nil
 	}
@@ -128,11 +130,14 @@ func (c *copyCheck) finish() (unconfirmed string) {
 	for _, n := range c.doubts {
 		c.note(n)
 	}
-	if len(c.unserved) == 0 {
-		return ""
+	switch {
+	case len(c.unserved) > 0:
+		return fmt.Sprintf("Dovecot does not look for mail in %s yet, such as %q; point it at the store, and repeat the command with --dry-run to check its settings",
+			plural.Count(len(c.unserved), "account", "accounts"), c.unserved[0])
+	case c.unsampled:
+		return "no running Dovecot has read the compressed mail; start it, and repeat the command with --dry-run to check that it knows the format"
 	}
-	return fmt.Sprintf("Dovecot does not look for mail in %s yet, such as %q; point it at the store, and repeat the command with --dry-run to check its settings",
-		plural.Count(len(c.unserved), "account", "accounts"), c.unserved[0])
+	return ""
 }
 
 // checkPlace takes the path that a file of mail will have.

@@ -1,7 +1,9 @@
 package mailimport
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,7 +12,6 @@ import (
 
 	"pillarbox/internal/core/dboxfile"
 	"pillarbox/internal/core/maildir"
-	"pillarbox/internal/mailserver/dovecot"
 )
 
 // codings are the ways in which an account's messages are stored. The journal has them, so that the
@@ -19,32 +20,58 @@ type codings int64
 
 const (
 	hasUnencrypted codings = 1 << iota
-	hasCompressed
+	hasGzip
 	hasEncrypted
+	hasBzip2
+	hasZstandard
+	hasXz
+	hasLZ4
 
+	hasCompressed  = hasGzip | hasBzip2 | hasZstandard | hasXz | hasLZ4
 	unknownCodings = hasUnencrypted | hasCompressed | hasEncrypted
 )
 
-func codingsOf(head []byte) codings {
-	switch {
-	case isEncrypted(head):
-		return hasEncrypted
-	case isCompressed(head):
-		return hasUnencrypted | hasCompressed
-	}
-	return hasUnencrypted
+// compression is a format in which Dovecot can have stored a message.
+type compression struct {
+	coding      codings
+	name, magic string
 }
 
-// suit reports whether no such message can be an obstacle. An encrypted one needs a test of its key.
-func (c codings) suit(m *dovecot.Mailbox) bool {
-	unsuitable := hasEncrypted
-	if m.Encrypted {
-		unsuitable |= hasUnencrypted
+var compressions = []compression{
+	{hasGzip, "gzip", "\x1f\x8b"},
+	{hasBzip2, "bzip2", "BZh"},
+	{hasZstandard, "Zstandard", "\x28\xb5\x2f\xfd"},
+	{hasXz, "xz", "\xfd7zXZ"},
+	{hasLZ4, "LZ4", "Dovecot-LZ4"},
+}
+
+// compressionOf returns the zero value for a message that is not compressed.
+func compressionOf(head []byte) compression {
+	for _, format := range compressions {
+		if bytes.HasPrefix(head, []byte(format.magic)) {
+			return format
+		}
 	}
-	if !m.Decompresses {
-		unsuitable |= hasCompressed
+	return compression{}
+}
+
+func codingsOf(head []byte) codings {
+	if isEncrypted(head) {
+		return hasEncrypted
 	}
-	return c&unsuitable == 0
+	return hasUnencrypted | compressionOf(head).coding
+}
+
+// unsuitable returns the codings that can be an obstacle for the current user. An encrypted message needs a test of its key.
+func (c *copyCheck) unsuitable() codings {
+	found := hasEncrypted | hasCompressed
+	if c.user.Encrypted {
+		found |= hasUnencrypted
+	}
+	if c.user.Decompresses {
+		found &^= c.readable
+	}
+	return found
 }
 
 // recordCodings follows the scan. The receiver may be nil.
@@ -71,7 +98,7 @@ func (c *copyCheck) isUnchanged(e *entry) bool {
 
 // checkTexts checks each message of a file.
 func (c *copyCheck) checkTexts(ctx context.Context, e *entry) {
-	if earlier := c.journal.codings(c.account); earlier.suit(c.user) && c.isUnchanged(e) {
+	if earlier := c.journal.codings(c.account); earlier&c.unsuitable() == 0 && c.isUnchanged(e) {
 		c.codings[c.account] |= earlier
 		return
 	}
@@ -102,11 +129,12 @@ func storedTexts(f *os.File, e *entry) (texts []*io.SectionReader, _ error) {
 	return texts, err
 }
 
+const headSize = 512 // covers the ID of the first key
+
 // checkText compares the encryption and the compression of a message with Dovecot's plugins and keys.
 // It fails only if it cannot read the message.
 func (c *copyCheck) checkText(ctx context.Context, e *entry, text *io.SectionReader) error {
-	const headerSize = 512 // covers the ID of the first key
-	head, err := io.ReadAll(io.NewSectionReader(text, 0, headerSize))
+	head, err := io.ReadAll(io.NewSectionReader(text, 0, headSize))
 	if err != nil || len(head) == 0 {
 		return err
 	}
@@ -115,14 +143,36 @@ func (c *copyCheck) checkText(ctx context.Context, e *entry, text *io.SectionRea
 	if m.Encrypted && !isEncrypted(head) {
 		c.obstacle(e, fmt.Errorf("it is not encrypted, and a copy would stay so, although mail_crypt encrypts the mail of %s; to have Dovecot encrypt it, import that user's Maildir or export by itself, and convert a dbox to a Maildir first", m.User))
 	}
-	switch {
+	switch format := compressionOf(head); {
 	case !c.isServed():
 	case isEncrypted(head):
 		c.checkEncrypted(ctx, e, keyIDOf(head), text)
-	case !m.Decompresses && isCompressed(head):
-		c.obstacle(e, fmt.Errorf("it is compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin", m.User))
+	case format.coding != 0:
+		c.checkCompressed(ctx, e, format, text)
 	}
 	return nil
+}
+
+// checkCompressed has Dovecot read one message of each format, because its builds differ.
+func (c *copyCheck) checkCompressed(ctx context.Context, e *entry, format compression, text io.Reader) {
+	switch m := c.user; {
+	case !m.Decompresses:
+		c.obstacle(e, fmt.Errorf("it is compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin", m.User))
+	case c.readable&format.coding != 0, c.sampled[format.name]:
+	case m.Stopped && format.coding == hasXz && m.Version != "2.3":
+		c.obstacle(e, format.unreadable())
+	case m.Stopped:
+		c.unsampled = true
+	default:
+		c.sampled[format.name] = true
+		if err := c.readSample(ctx, text); errors.Is(err, errUnknownFormat) {
+			c.obstacle(e, err)
+		} else if err != nil {
+			c.obstacle(e, fmt.Errorf("it is compressed with %s, and Dovecot cannot read it as %s: %w", format.name, m.User, err))
+		} else {
+			c.readable |= format.coding
+		}
+	}
 }
 
 func (c *copyCheck) checkEncrypted(ctx context.Context, e *entry, key string, text io.Reader) {
@@ -131,18 +181,13 @@ func (c *copyCheck) checkEncrypted(ctx context.Context, e *entry, key string, te
 		c.obstacle(e, fmt.Errorf("it is encrypted, and Dovecot does not load mail_crypt for %s; give Dovecot that plugin and the source's keys", m.User))
 		return
 	}
-	if !c.keys[key] {
-		c.keys[key] = true
+	if !c.sampled[key] {
+		c.sampled[key] = true
 		if err := c.checkKey(ctx, e, text); err != nil {
 			c.obstacle(e, err)
 		}
 	}
 	if !m.Decompresses { // only the decryption of every message could rule that out
-		c.untested(e, fmt.Sprintf("it is encrypted, so it may also be compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin, which by itself compresses nothing", m.User))
+		c.untested(e, fmt.Errorf("it is encrypted, so it may also be compressed, and Dovecot loads neither zlib nor mail_compress for %s; give Dovecot that plugin, which by itself compresses nothing", m.User))
 	}
-}
-
-// isCompressed knows the formats of Dovecot: gzip, bzip2, Zstandard, xz and LZ4.
-func isCompressed(message []byte) bool {
-	return magic("\x1f\x8b", "BZh", "\x28\xb5\x2f\xfd", "\xfd7zXZ", "Dovecot-LZ4")(message)
 }

@@ -1,6 +1,7 @@
 package mailimport
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -38,34 +39,55 @@ func keyIDOf(head []byte) string {
 	return string(head[at : at+sha256.Size])
 }
 
-// checkKey has Dovecot decrypt a temporary copy of one of a file's messages.
+// checkKey has Dovecot decrypt one of a file's messages.
 func (c *copyCheck) checkKey(ctx context.Context, e *entry, text io.Reader) error {
 	if why := whyKeysAreUntestable(c.user); why != "" {
-		c.untested(e, "it is encrypted, and its key cannot be tested, because "+why)
+		c.untested(e, errors.New("it is encrypted, and its key cannot be tested, because "+why))
 		return nil
 	}
+	err := c.readSample(ctx, text)
+	if err == nil || errors.Is(err, errUnknownFormat) {
+		return err
+	}
+	if strings.Contains(err.Error(), "Private key not available") { // the rest is about the temporary copy
+		err = errors.New("it lacks the private key")
+	}
+	return fmt.Errorf("it is encrypted, and Dovecot cannot read it as %s; give Dovecot the source's keys: %w", c.user.User, err)
+}
+
+// readSample has Dovecot read a temporary copy of a message.
+func (c *copyCheck) readSample(ctx context.Context, text io.Reader) error {
 	user, err := c.opt.Dovecot.User(ctx, c.account)
 	if err != nil {
-		return fmt.Errorf("cannot ask Dovecot for the keys of %s: %w", c.user.User, err)
+		return err
 	}
-	read := false
+	verdict := errors.New("doveadm does not show it")
 	err = user.Stage(c.opt.Log, func(dir string) error {
 		dir = filepath.Join(dir, "folder")
 		if err := stageMessage(text, dir); err != nil {
 			return err
 		}
-		return user.Decode(ctx, dir, func(string, io.Reader) error { read = true; return nil })
+		return user.Decode(ctx, dir, func(_ string, shown io.Reader) error {
+			verdict = checkDecompressed(shown)
+			return nil
+		})
 	})
-	if err == nil && !read {
-		err = errors.New("doveadm does not show it")
+	return cmp.Or(err, verdict)
+}
+
+// checkDecompressed is needed because Dovecot takes a format that it does not know for plain text.
+func checkDecompressed(shown io.Reader) error {
+	head, err := io.ReadAll(io.LimitReader(shown, headSize))
+	if format := compressionOf(head); format.coding != 0 {
+		return format.unreadable()
 	}
-	if err != nil && strings.Contains(err.Error(), "Private key not available") { // the rest is about the temporary copy
-		err = errors.New("it lacks the private key")
-	}
-	if err != nil {
-		return fmt.Errorf("it is encrypted, and Dovecot cannot read it as %s; give Dovecot the source's keys: %w", c.user.User, err)
-	}
-	return nil
+	return err
+}
+
+var errUnknownFormat = errors.New("this Dovecot does not read that format; convert the mail with the old server's 'doveadm sync' first")
+
+func (c compression) unreadable() error {
+	return fmt.Errorf("it is compressed with %s, and %w", c.name, errUnknownFormat)
 }
 
 func whyKeysAreUntestable(m *dovecot.Mailbox) string {
