@@ -60,8 +60,7 @@ func marksMailUser(name string) bool {
 
 // isMailAccount tells a mail user's home from a bucket or a directory of images.
 func (t *Tree) isMailAccount(ctx context.Context, live *Probe) bool {
-	owner, _ := t.From.BucketOwner(ctx, t.Volume) // after an error, the names decide, and the result lists each omitted file
-	if mayBeDomain := strings.Contains(filepath.Base(t.Top.Path), "."); owner != "" && !mayBeDomain {
+	if mayBeDomain := strings.Contains(filepath.Base(t.Top.Path), "."); !mayBeDomain && t.IsBucket(ctx) {
 		return false
 	}
 	if slices.ContainsFunc(t.Files, func(f *File) bool { return f.IsMessage() || marksMailUser(f.Name) }) {

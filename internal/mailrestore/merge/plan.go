@@ -110,7 +110,7 @@ func (r *Restore) NewPlan(ctx context.Context, o Origin, t *Tree, files []*File,
 		case f.IsMessage():
 			j.err = p.planMessage(ctx, j)
 		default:
-			j.err = r.planFile(f)
+			j.err = p.planFile(ctx, f)
 		}
 		p.jobs = append(p.jobs, j)
 	}
@@ -150,15 +150,18 @@ func (r *Restore) claim(dir, name string) bool {
 	return !taken
 }
 
-func (r *Restore) planFile(f *File) error {
-	claimed := !r.claim(f.Dir.Path, f.Name)
-	if claimed && maildir.IsDboxFile(f.Path()) {
+func (p *Plan) planFile(ctx context.Context, f *File) error {
+	switch claimed := !p.claim(f.Dir.Path, f.Name); {
+	case claimed && maildir.IsDboxFile(f.Path()):
 		return errDboxConflict
-	}
-	if claimed || r.Live.Exists(f.Dir.Path, f.Name) {
+	case claimed:
 		return unix.EEXIST
+	case !p.Live.Exists(f.Dir.Path, f.Name):
+		return nil
+	case p.Tree.HasObject(ctx, f):
+		return p.compareObject(ctx, f)
 	}
-	return nil
+	return unix.EEXIST
 }
 
 // Run takes the reason for which nothing may be added, or nil.

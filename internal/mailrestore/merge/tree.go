@@ -133,6 +133,7 @@ type Tree struct {
 	LayoutAdvice string     // for mail in a format that the account no longer has
 
 	dboxDirs map[string]bool // filled by hadDboxFile
+	bucket   *bool           // set by IsBucket
 }
 
 // AddSubscriptions records a file if it is a list of subscriptions.

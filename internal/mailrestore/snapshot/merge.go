@@ -41,6 +41,9 @@ func (c *Comparison) PlanMerge(ctx context.Context, s *merge.Sequence, opt merge
 	} else if r.Live.IsClosedByBackup(c.tree.Top.Path) {
 		return nil, fmt.Errorf("%q: %w; repeat it with the --at that selects its backup, or remove the directory and repeat this command", c.tree.Top.Path, merge.ErrClosedByBackup)
 	}
+	if err := r.CheckTo(ctx, &c.tree.Tree); err != nil {
+		return nil, fmt.Errorf("%q: %w", c.tree.Top.Path, err)
+	}
 	for _, path := range c.LostTooDeep(ctx) {
 		r.Fail(path, errTooDeep)
 	}
@@ -49,7 +52,7 @@ func (c *Comparison) PlanMerge(ctx context.Context, s *merge.Sequence, opt merge
 	if t.Files = c.missing; opt.Only != nil {
 		t.Files = slices.DeleteFunc(slices.Clone(c.missing), func(f *merge.File) bool { return !opt.Only(f) })
 	} else if !opt.To.IsSet() && !c.inboxOnly {
-		t.Files, dirs = append(c.missingOthers(ctx, r), c.missing...), c.missingDirs()
+		t.Files, dirs = append(c.missingOthers(ctx, r), c.missing...), c.missingDirs(t.IsBucket(ctx))
 	}
 	if err := c.tree.snapshot.Prefetch(ctx, bodiesOf(&t)); err != nil {
 		return nil, err
@@ -129,7 +132,7 @@ func (c *Comparison) missingOthers(ctx context.Context, r *merge.Restore) (missi
 		case err != nil:
 			it.Error = err.Error()
 		case !live.IsRegular() || mailmerge.LooksAlike(*live, f.Attr):
-		case it.Path == c.Path || c.tree.maildirs+len(c.tree.dboxes) == 0 && f.Name[0] != '.':
+		case it.Path == c.Path, c.tree.HasObject(ctx, f), c.tree.maildirs+len(c.tree.dboxes) == 0 && f.Name[0] != '.':
 			it.Error = changedFile
 		}
 		if it.Error != "" {
@@ -142,13 +145,17 @@ func (c *Comparison) missingOthers(ctx context.Context, r *merge.Restore) (missi
 
 // missingDirs returns the directories to create although no file needs them: empty folders, the
 // parts of existing folders, and the places of keywords with Dovecot's CONTROL option.
-func (c *Comparison) missingDirs() []*merge.Dir {
+// In a bucket, any directory can be an empty object.
+func (c *Comparison) missingDirs(isBucket bool) []*merge.Dir {
 	return slices.DeleteFunc(slices.Clone(c.tree.Dirs), func(d *merge.Dir) bool {
 		if !d.Within(c.Path) {
 			return true
 		}
 		if d.IsMaildir() {
 			return c.tree.filled[d] && c.tree.snapshot.Rewind == nil
+		}
+		if isBucket && d.Attr.HasXattr {
+			return false
 		}
 		isPart := d.Parent.IsMaildir() && maildir.IsPart(filepath.Base(d.Path))
 		return len(d.Keywords) == 0 && (!isPart || d.Parent.Removed())

@@ -1,6 +1,7 @@
 package trash
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -79,7 +80,7 @@ func (r *restorer) fromTrash(ctx context.Context, t *tree) error {
 		}
 		t.openDirectories()
 	}
-	if err := r.CheckLeftClosed(ctx, t.Tree); err != nil {
+	if err := cmp.Or(r.CheckLeftClosed(ctx, t.Tree), r.CheckTo(ctx, t.Tree)); err != nil {
 		return r.Refuse(ctx, t.Tree, err)
 	}
 	files, dirs := r.Selected(t.Tree)

@@ -24,6 +24,7 @@ import (
 	"pillarbox/internal/mailrestore/onmount"
 	"pillarbox/objstore"
 	"pillarbox/objstore/durable"
+	"pillarbox/objstore/fault"
 	"pillarbox/objstore/lostgroup"
 )
 
@@ -135,8 +136,9 @@ func (e *exporter) checkLock() error {
 
 // newExporter takes the path that the copy will have.
 func newExporter(from *cachefs.FS, to string) *exporter {
-	_, offMount := mountpoint.Of(filepath.Dir(to))
-	return &exporter{from: direct.Source{FS: from, OmitsRecords: offMount != nil}, linked: map[objstore.Ino]string{}, Report: Report{Damaged: []string{}}}
+	_, err := mountpoint.Of(filepath.Dir(to))
+	offMount := errors.Is(err, fault.MountInUse) // in doubt, a record fails the copy instead of getting lost
+	return &exporter{from: direct.Source{FS: from, OmitsRecords: offMount}, linked: map[objstore.Ino]string{}, Report: Report{Damaged: []string{}}}
 }
 
 type exporter struct {

@@ -114,7 +114,7 @@ func (a *account) run(ctx context.Context, before ...*account) (unlisted error) 
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case !n.isFile() || a.disposable(ctx, n):
+		case !n.isFile() && !a.isDirObject(ctx, n), a.disposable(ctx, n):
 		case slices.ContainsFunc(a.earlier, func(r replica) bool { return r.account.settled[n.version()] }):
 		case a.isNew(n) || n.attr.Ctime >= a.opt.Since.UnixNano():
 			a.settle(n, a.rescue(ctx, n))
@@ -190,6 +190,9 @@ func (a *account) verifyTwin(ctx context.Context, n *node, same *objstore.Attr) 
 }
 
 func (a *account) rescue(ctx context.Context, n *node) error {
+	if n.attr.IsDir() {
+		return a.rescueDirObject(ctx, n)
+	}
 	isMessage := n.isMessage() && a.isFolder(ctx, n.parent.parent) && len(n.path()) < mailmerge.MaxPath // else it is saved
 	same, err := a.twin(ctx, n)
 	if err != nil {

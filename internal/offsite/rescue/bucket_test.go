@@ -16,22 +16,30 @@ func TestObjectsKeepTheirRecords(t *testing.T) {
 		lost.apply(objstore.SetXattr{Ino: lost.appendTo(prefix+"/1", "text"), Name: objstore.S3ObjectAttr, Value: []byte(object)})
 		lost.apply(objstore.SetXattr{Ino: lost.dirAt(prefix), Name: objstore.S3ImplicitAttr, Value: []byte(implicit)})
 	}
+	for _, key := range []string{"/old/empty", "/old/both"} {
+		lost.apply(objstore.SetXattr{Ino: lost.dirAt(key), Name: objstore.S3ObjectAttr, Value: []byte(object)})
+	}
+	live.apply(objstore.SetXattr{Ino: live.dirAt("/old/both"), Name: objstore.S3ObjectAttr, Value: []byte(object)})
 	lost.put("/old/same", "/old/file/below")
 	live.appendTo("/old/same", "other text")
 	live.put("/old/file")
 	live.put("/bob/cur/1") // takes the volume ID of the new bucket
 
 	live.want("notes", live.rescue(lost).Notes,
-		`the objects in /old/rescued-1 get their keys only after: rsync -aX --ignore-existing "MOUNT/old/rescued-1/" "MOUNT/old"`,
-		`the objects in /new/rescued-1 get their keys only after: rsync -aX --ignore-existing "MOUNT/new/rescued-1/" "MOUNT/new"`,
+		`the objects in /old/rescued-1 get their keys only after: rsync -aX --ignore-existing MOUNT/old/rescued-1/ MOUNT/old`,
+		`the objects in /new/rescued-1 get their keys only after: rsync -aX --ignore-existing MOUNT/new/rescued-1/ MOUNT/new`,
 		"another object has the key of /old/rescued-1/same, so rsync skips it; choose one before you delete that directory",
 		"another object has the key of /old/rescued-1/file/below, so rsync skips it; choose one before you delete that directory",
 		"the S3 user maddy owns the new bucket new only after: pillarbox s3 grant new maddy write")
 	store := Store{live.FS, live.Client}
+	if a, err := store.target().Stat(t.Context(), "/old/rescued-1/both"); a != nil || err != nil {
+		t.Errorf("an object that the store has is saved too (%v)", err)
+	}
 	for _, want := range []struct{ path, name, value string }{
 		{"/old/rescued-1/alice/1", objstore.S3ObjectAttr, object},
 		{"/new/rescued-1/alice/1", objstore.S3ObjectAttr, object},
 		{"/new/rescued-1/alice", objstore.S3ImplicitAttr, implicit},
+		{"/old/rescued-1/empty", objstore.S3ObjectAttr, object},
 		{"/new", objstore.S3BucketAttr, bucket},
 	} {
 		a, err := store.target().Stat(t.Context(), want.path)

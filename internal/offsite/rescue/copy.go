@@ -76,6 +76,9 @@ func (r *rescuer) keepEncrypted(ctx context.Context, dst objstore.Ino) error {
 
 // isCopy reports whether a file has the attributes that copy preserves.
 func isCopy(a, of objstore.Attr) bool {
+	if of.IsDir() {
+		return a.IsDir() && a.HasXattr
+	}
 	return a.Size == of.Size && (a.Mtime == of.Mtime || of.Mode&objstore.ModeType == objstore.ModeSymlink)
 }
 
@@ -90,6 +93,10 @@ func (r *rescuer) copy(ctx context.Context, src, dst *node) error {
 	dir, err := r.resolve(ctx, dst.parent, true)
 	if err != nil || r.hasCopy(ctx, src, dst) {
 		return err
+	}
+	if src.attr.IsDir() { // an interrupted run may have created it without its record
+		_, err := r.resolve(ctx, dst, true)
+		return cmp.Or(err, r.keepPrefix(ctx, dst))
 	}
 	file, err := r.offer(ctx, src, dst.parent)
 	if err := cmp.Or(err, r.checkEncryption(ctx, src, dir)); err != nil {

@@ -269,6 +269,8 @@ func (a *account) prepareTarget(ctx context.Context) error {
 	case err != nil && !objstore.Gone(err):
 		return err
 	case a.deleted:
+	case a.removed && a.inBucket(ctx, a.top):
+		a.note(&a.report.Notes, fmt.Sprintf("the objects of the bucket %s are in %s, because its name may belong to another owner now", a.top.path(), a.target.path()))
 	case a.removed:
 		a.note(&a.report.Separate, a.target.path())
 	case err != nil:
