@@ -34,6 +34,7 @@ type dayWork func() (units int)
 var dayJobs = []dayJob{
 	{"flag change", "change", func(s *daySite, t *testing.T) dayWork { return s.changeFlags(t, false) }},
 	{"flag change beside a polling host", "change", func(s *daySite, t *testing.T) dayWork { return s.changeFlags(t, true) }},
+	{"flag change beside a distant polling host", "change", (*daySite).changeFlagsBesideDistant},
 	{"flag changes on both hosts", "change", (*daySite).changeFlagsOnBoth},
 	{"deliver on one host, read on another", "message", (*daySite).deliverAndRead},
 	{"restore beside a listing host", "restore", (*daySite).restoreBesideLister},
@@ -245,6 +246,25 @@ func (s *daySite) changeFlags(t *testing.T, polled bool) dayWork {
 		stop()
 		wantFlagged(t, reader, smallFolder)
 		return smallFolder
+	}
+}
+
+// changeFlagsBesideDistant pauses between its commands, so that they meet many polls.
+func (s *daySite) changeFlagsBesideDistant(t *testing.T) dayWork {
+	const changes = 20
+	user, c := s.newAccount(t, 1, smallFolder)
+	reader := s.open(t, 0, user, smallFolder)
+	return func() int {
+		s.line.SetRoundTrip(*roundTrip)
+		stop := repeatEvery(t, pollInterval, func() error { return reader.Noop().Wait() })
+		for n := range changes {
+			time.Sleep(pollInterval / 2)
+			flagEach(t, c, n+1, n+1)
+		}
+		stop()
+		s.line.SetRoundTrip(0)
+		wantFlagged(t, reader, changes)
+		return changes
 	}
 }
 

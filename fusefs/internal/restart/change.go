@@ -8,7 +8,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"pillarbox/fusefs/caller"
-	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/core/wait"
 	"pillarbox/objstore"
 )
@@ -100,7 +99,7 @@ func (t *Table) Run(thread uint32, ch Change) (Result, Outcome) {
 		return ch.Execute(), Executed
 	}
 	c := &call{Change: ch, done: make(chan struct{})}
-	go t.run(c, earlier)
+	t.workers.Go(func() { t.run(c, earlier) })
 	if t.detachWhenSlow(thread, c) {
 		return Result{Status: Stale}, Detached
 	}
@@ -127,7 +126,6 @@ func awaitAll(calls []*call) {
 
 func (t *Table) run(c *call, earlier []*call) {
 	defer close(c.done)
-	tuning.GrowStack()
 	awaitAll(earlier)
 	if c.Read != nil {
 		if c.before, c.result.Status = c.Read(); !c.result.Status.Ok() {

@@ -25,9 +25,10 @@ type mount struct {
 	paused   atomic.Bool
 }
 
-func newMount() *mount {
+func newMount(t *testing.T) *mount {
 	m := &mount{}
 	m.Table = NewTable(m.config(), &m.journal)
+	t.Cleanup(m.workers.Close)
 	return m
 }
 
@@ -85,7 +86,7 @@ func (m *mount) wantIdle(t *testing.T) {
 
 func TestDetachedChangeRunsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, r, began := newMount(), &slowRename{}, time.Now()
+		m, r, began := newMount(t), &slowRename{}, time.Now()
 		m.run(t, 1, r.change(), Detached)
 		if took := time.Since(began); took != limit || m.Idle() {
 			t.Errorf("the request took %v; idle: %v", took, m.Idle())
@@ -112,7 +113,7 @@ func TestDetachedChangeRunsOnce(t *testing.T) {
 // Another host removes the source before Read, and creates it again before Execute.
 func TestChangeThatTheKernelWouldNotRepeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, r := newMount(), &slowRename{}
+		m, r := newMount(t), &slowRename{}
 		ch := r.change()
 		ch.Read = func() (Entries, fuse.Status) { return Entries{}, fuse.OK }
 		if res := m.run(t, 1, ch, Executed); res.Out.Fh != 1 {
@@ -143,7 +144,7 @@ func TestThreadsThatCannotRestart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m, r := newMount(), &slowRename{}
+				m, r := newMount(t), &slowRename{}
 				if res := m.run(t, prepare(m), r.change(), Executed); res.Out.Fh != 1 {
 					t.Errorf("got result %d", res.Out.Fh)
 				}
@@ -165,7 +166,7 @@ func TestAbandonedChange(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m, r := newMount(), &slowRename{}
+				m, r := newMount(t), &slowRename{}
 				m.run(t, 1, r.change(), Detached)
 				if time.Sleep(time.Hour); r.abandoned.Load() != 0 {
 					t.Fatal("the change was abandoned while its thread was waiting")
@@ -182,7 +183,7 @@ func TestAbandonedChange(t *testing.T) {
 
 func TestChangesOfOneNameRunInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, r, began := newMount(), &slowRename{}, time.Now()
+		m, r, began := newMount(t), &slowRename{}, time.Now()
 		m.run(t, 1, r.change(), Detached)
 		m.run(t, 2, r.change(), Detached)
 		third := m.run(t, 0, r.change(), Executed)
@@ -195,7 +196,7 @@ func TestChangesOfOneNameRunInOrder(t *testing.T) {
 
 func TestCrashFailsTheRestartedCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMount()
+		m := newMount(t)
 		defer m.Close()
 		m.run(t, 1, new(slowRename).change(), Detached)
 		next := NewTable(m.config(), &m.journal)
@@ -210,7 +211,7 @@ func TestCrashFailsTheRestartedCall(t *testing.T) {
 
 func TestOnlyRenameRestartsLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMount()
+		m := newMount(t)
 		m.syscalls.Store(uint32(2), caller.Syscall{Kind: caller.Restartable})
 		m.Stale(3)
 		for thread, want := range map[uint32]bool{0: false, 1: true, 2: false, 3: false} {
@@ -238,7 +239,7 @@ func TestOnlyRenameRestartsLookup(t *testing.T) {
 
 func TestGateHoldsOnlyRenames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMount()
+		m := newMount(t)
 		m.syscalls.Store(uint32(2), caller.Syscall{Kind: caller.Restartable})
 		g, began := NewGates(m.config()), time.Now()
 		time.AfterFunc(time.Second, g.Hold(1, limit))

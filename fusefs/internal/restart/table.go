@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pillarbox/fusefs/caller"
+	"pillarbox/internal/core/tuning"
 	"pillarbox/internal/core/wait"
 )
 
@@ -45,6 +46,7 @@ func (c Config) isRenaming(thread uint32, needed func() bool) bool {
 type Table struct {
 	cfg         Config
 	alarms      wait.Alarms
+	workers     *tuning.Workers
 	started     time.Time
 	interrupted map[uint32]uint64 // see Interrupted; constant
 
@@ -59,7 +61,7 @@ type Table struct {
 // NewTable returns a table that takes over the journal.
 func NewTable(cfg Config, j *Journal) *Table {
 	return &Table{
-		cfg: cfg, started: time.Now(), interrupted: j.drain(), journal: j,
+		cfg: cfg, workers: tuning.NewWorkers(), started: time.Now(), interrupted: j.drain(), journal: j,
 		calls: map[uint32]*call{}, lookups: map[uint32]*lookup{}, spent: map[uint32]time.Time{},
 	}
 }
@@ -134,4 +136,5 @@ func (t *Table) Close() {
 	for _, thread := range threads {
 		t.Abandon(thread)
 	}
+	t.workers.Close()
 }

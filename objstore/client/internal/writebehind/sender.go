@@ -19,6 +19,9 @@ const (
 	commitDelay = 100 * time.Millisecond
 )
 
+// A run of removals, as in an expunge, is sent when it pauses for sendDelay, or after runDelay.
+const runDelay = commitDelay / 2
+
 // overlapDelay is how long a batch must be in flight before another may overlap it. On a fast
 // network, waiting is cheaper than sending its changes twice.
 const overlapDelay = 2 * time.Millisecond
@@ -65,12 +68,26 @@ func (g *group) due() (send, commit bool, sleep time.Duration) {
 	commit = sleep <= 0 && oldest.pos > g.commitRequested ||
 		slices.ContainsFunc(g.waiters, func(w *waiter) bool { return w.until == committed && w.pos > g.commitRequested })
 	if len(g.unsent) > 0 {
-		sleep = min(sleep, sendDelay-time.Since(g.unsent[0].queuedAt))
+		sleep = min(sleep, g.untilSend())
 		send = sleep <= 0 || g.batchReady() || slices.ContainsFunc(g.waiters, func(w *waiter) bool { return w.until == ordered })
 		// A lock file's purge ends a mail server's operation. A later commit would need its own request.
 		commit = commit || sleep <= 0 && g.unsent[len(g.unsent)-1].isPurge()
 	}
 	return send, commit, sleep
+}
+
+// untilSend returns how long the unsent changes may wait for more.
+func (g *group) untilSend() time.Duration {
+	first, last := g.unsent[0], g.unsent[len(g.unsent)-1]
+	if len(g.unsent) > 1 && first.isRemoval() && last.isRemoval() {
+		return min(sendDelay-time.Since(last.queuedAt), runDelay-time.Since(first.queuedAt))
+	}
+	return sendDelay - time.Since(first.queuedAt)
+}
+
+func (c *change) isRemoval() bool {
+	_, is := c.op.(objstore.Remove)
+	return is
 }
 
 // awaited reports whether a program waits for a request that has not been sent.

@@ -134,3 +134,23 @@ func TestAcquireAfterUnknownOutcome(t *testing.T) {
 		t.Error("the client has no delegation after a later change")
 	}
 }
+
+func TestRunOfRemovalsIsSentTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var g group
+		add := func(op objstore.Change) { g.unsent = append(g.unsent, &change{op: op, queuedAt: time.Now()}) }
+		began := time.Now()
+		for add(objstore.Remove{}); g.untilSend() > 0; add(objstore.Remove{}) {
+			time.Sleep(time.Millisecond)
+		}
+		if took := time.Since(began); took != runDelay {
+			t.Errorf("a run is sent after %v, want %v", took, runDelay)
+		}
+		if g.unsent = g.unsent[len(g.unsent)-10:]; g.untilSend() != sendDelay {
+			t.Errorf("a run is sent %v after its end, want %v", g.untilSend(), sendDelay)
+		}
+		if add(createIn1); g.untilSend() > 0 {
+			t.Error("another change does not end the run")
+		}
+	})
+}
