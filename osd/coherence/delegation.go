@@ -116,22 +116,18 @@ func (g *Group) isReturning(vol objstore.VolumeID, self uint64) (_ bool, changed
 
 // awaitOwnReturn returns when no recall of the delegation of self is in progress.
 func (g *Group) awaitOwnReturn(ctx context.Context, vol objstore.VolumeID, self uint64) error {
-	for {
-		returning, changed := g.isReturning(vol, self)
-		if !returning {
-			return nil
-		}
-		if err := g.sleep(ctx, LeaseTicks, changed); err != nil {
-			return err
-		}
-	}
+	return g.sleepWhile(ctx, func() (bool, <-chan struct{}) { return g.isReturning(vol, self) })
 }
 
 // awaitDelegation returns when no session besides self has a delegation of a volume.
 // If the holder does not return it, that is when the holder's lease has expired.
 func (g *Group) awaitDelegation(ctx context.Context, vol objstore.VolumeID, self uint64) error {
+	return g.sleepWhile(ctx, func() (bool, <-chan struct{}) { return g.recall(vol, self) })
+}
+
+func (g *Group) sleepWhile(ctx context.Context, check func() (pending bool, changed <-chan struct{})) error {
 	for {
-		pending, changed := g.recall(vol, self)
+		pending, changed := check()
 		if !pending {
 			return nil
 		}
