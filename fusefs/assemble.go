@@ -50,6 +50,9 @@ func newMounted(point string, fs *cachefs.FS, o Options, c *Connection, callers 
 		r.cache = kernelcache.NewSingleNode(caching, o.Timeout)
 	}
 	r.guard = fence.New(fence.Config{FS: fs, Callers: callers, Kernel: r.cache, Journal: &j.LockFiles, ReadOnly: o.ReadOnly, Log: o.Log})
+	if o.FollowsDead {
+		r.guard.FollowDeadMount()
+	}
 	r.mapLogs = fence.NewMapLogs(r.guard)
 	r.writes = &writeBack{ctx: r.ctx, fs: fs, handles: &r.handles}
 	r.mappings = &mappingCheck{r.ctx, fs, &r.handles, o.Log}

@@ -15,6 +15,7 @@ const rebuildTime = 10 * time.Minute
 type interruptions struct {
 	mu    sync.Mutex // a leaf
 	last  map[objstore.VolumeID]time.Time
+	all   time.Time // the last one whose volumes are unknown
 	swept time.Time
 }
 
@@ -34,7 +35,15 @@ func (s *interruptions) note(v objstore.VolumeID) {
 func (s *interruptions) isRecent(v objstore.VolumeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Since(s.last[v]) < rebuildTime
+	return time.Since(s.last[v]) < rebuildTime || time.Since(s.all) < rebuildTime
+}
+
+// FollowDeadMount says that the previous mount has died, and may have interrupted a change in any volume.
+func (g *Guard) FollowDeadMount() {
+	s := &g.files.interrupted
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.all = time.Now()
 }
 
 // DivertsAppend reports whether a non-blocking flock must find the file busy.

@@ -14,6 +14,7 @@ import (
 func TestDeliveriesAvoidMdboxFilesAfterALoss(t *testing.T) {
 	for name, interrupt := range map[string]func(*mount){
 		"lost changes": (*mount).loseChanges,
+		"a dead mount": func(m *mount) { m.FollowDeadMount() },
 		"a kick":       func(m *mount) { m.Kick(m.host.Start(caller.Session).PID, objstore.RootVolume) },
 		"a lost lock": func(m *mount) {
 			f := m.create(m.host.Start(caller.Agent), top, maildir.MapLogFile)

@@ -19,7 +19,9 @@ func TestCrashesOnSingleNode(t *testing.T) {
 		s := g.addServer("s1")
 		g.mount(s, "mount.s1", "up", "--data", s.base+"/store")
 	})
-	newCrashCheck(g).run(cmp.Or(*crashCount, harness.Scale(2, len(crashKinds))))
+	check := newCrashCheck(g)
+	check.singleNode = true
+	check.run(cmp.Or(*crashCount, harness.Scale(2, len(crashKinds))))
 }
 
 // TestCrashesOnOneServer runs the daemons that 'pillarbox setup' starts on a first server with one disk.

@@ -163,7 +163,7 @@ func (r *crashRound) appendLetter(s *crashSession, random *rand.Rand) bool {
 			}
 			return err
 		})
-		if succeeded {
+		if r.excuseDelivery(s.host, m, users, took); succeeded {
 			return nil
 		}
 		if sent {
@@ -176,7 +176,7 @@ func (r *crashRound) appendLetter(s *crashSession, random *rand.Rand) bool {
 // fetch reads the whole inbox. It must have each letter that a session has listed before, and none that one has removed.
 func (r *crashRound) fetch(s *crashSession) bool {
 	s.mu.Lock()
-	missing := maps.Clone(s.listed)
+	missing, known := maps.Clone(s.listed), s.letters
 	s.mu.Unlock()
 	took, succeeded := r.command(s, "FETCH", "INBOX", func() (err error) {
 		if err = s.client.Noop().Wait(); err == nil {
@@ -186,6 +186,11 @@ func (r *crashRound) fetch(s *crashSession) bool {
 	})
 	if !succeeded {
 		return false
+	}
+	if r.wasDead(s.host, took) { // the session cannot refresh its index
+		maps.DeleteFunc(missing, func(m letter, _ bool) bool {
+			return !slices.ContainsFunc(known, func(k listedLetter) bool { return k.letter == m })
+		})
 	}
 	violated := func(v violation, m letter, problem string) {
 		r.judge(func() {
@@ -221,6 +226,15 @@ func (r *crashRound) fetch(s *crashSession) bool {
 		})
 	}
 	return true
+}
+
+// wasDead reports whether a command that has just ended may have run on a dead mount.
+func (r *crashRound) wasDead(h *crashHost, took period) bool {
+	return h == r.crashing && r.plan.supervisor && r.killing.Load() && !r.remountedBefore(took.began)
+}
+
+func (r *crashRound) remountedBefore(at time.Time) bool {
+	return r.serving.Load() && r.crashed.ended.Before(at)
 }
 
 // observe records the UIDs that a session has fetched, and returns the letters among them that were removed earlier.

@@ -71,10 +71,10 @@ func (r *crashRound) excuseAppend(m letter, a failedAppend) {
 	})
 }
 
-// excuseDelivery allows a second copy of a delivery that waits during the rebuild of an mdbox. The rebuild
-// adds its message, unless the delivery's mount knows of the crash.
+// excuseDelivery allows a second copy of a delivery or an APPEND that waits during the rebuild of an mdbox.
+// The rebuild adds its message, unless the mount knows of the crash and sees locks.
 func (r *crashRound) excuseDelivery(h *crashHost, m letter, users []string, attempt period) {
-	if h == r.crashing && !r.plan.supervisor {
+	if h == r.crashing && (!r.plan.supervisor || !r.singleNode) {
 		return
 	}
 	r.judge(func() {

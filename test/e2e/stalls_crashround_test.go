@@ -23,6 +23,8 @@ type crashCheck struct {
 	logRead logPositions
 	dboxLog dboxLog
 
+	singleNode bool
+
 	busy, quiet *crashGroup       // nil until the next round creates them
 	written     map[string]string // how the files of callsUser must begin, by name
 }

@@ -107,9 +107,6 @@ func syncMount(point string) error {
 
 // endDeadSessions makes the users of a dead mount reconnect. It precedes the removal of that mount.
 func endDeadSessions(point string, log *slog.Logger) {
-	if !mountpoint.IsDead(point) {
-		return
-	}
 	if ended, err := caller.EndSessions(point); err != nil {
 		log.Warn("cannot end the sessions that use the dead mount; restart Dovecot", "mountpoint", point, "err", err)
 	} else if ended > 0 {

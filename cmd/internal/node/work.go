@@ -105,12 +105,15 @@ func (m *mount) mount(ctx context.Context, signals <-chan os.Signal) (err error)
 		m.gatewayBackend().BindOnce(ctx)
 	}
 	// A dead mount stays until now. The directory below it would accept mail that the new mount hides.
-	endDeadSessions(m.opt.Point, m.log)
+	options := m.fuseOptions(ctx)
+	if options.FollowsDead = mountpoint.IsDead(m.opt.Point); options.FollowsDead {
+		endDeadSessions(m.opt.Point, m.log)
+	}
 	if err := mountpoint.Clear(m.opt.Point, m.opt.NonEmpty, m.log); err != nil {
 		return errors.Join(err, m.Close())
 	}
 	m.tune()
-	if m.fuse, err = fusefs.Mount(m.opt.Point, m.FS, m.fuseOptions(ctx)); err != nil {
+	if m.fuse, err = fusefs.Mount(m.opt.Point, m.FS, options); err != nil {
 		return errors.Join(fault.MountFailed.Errorf("%w", err), m.Close())
 	}
 	m.connect()
