@@ -127,6 +127,11 @@ func TestImportOfXzSite(t *testing.T) {
 			if refused := err != nil; refused != setup.v24 || refused != strings.Contains(out, "compressed with xz, and this Dovecot does not read") || strings.Contains(out, "gzip") {
 				t.Errorf("%v:\n%s", err, out)
 			}
+			ok(t, "stopping Dovecot", u.dovecot.master.Stop())
+			out, err = u.try("import", "--dovecot-conf", u.dovecot.conf, u.old+"/example.org", u.store.mail+"/example.org")
+			if want := map[bool]string{true: "compressed with xz", false: "no running Dovecot has read"}[setup.v24]; (err != nil) != setup.v24 || !strings.Contains(out, want) {
+				t.Errorf("with a stopped Dovecot: %v, want %q:\n%s", err, want, out)
+			}
 		})
 	}
 }

@@ -28,7 +28,7 @@ type copyCheck struct {
 	codings map[string]codings // by account
 
 	readable  codings // the compressions that Dovecot has read
-	unsampled bool    // no Dovecot has run to read another one
+	unsampled codings // those of users that no running Dovecot knows
 
 	account  string           // of the last entry; the walk finishes one before the next
 	user     *dovecot.Mailbox // nil if the account needs no further look
@@ -134,7 +134,7 @@ func (c *copyCheck) finish() (unconfirmed string) {
 	case len(c.unserved) > 0:
 		return fmt.Sprintf("Dovecot does not look for mail in %s yet, such as %q; point it at the store, and repeat the command with --dry-run to check its settings",
 			plural.Count(len(c.unserved), "account", "accounts"), c.unserved[0])
-	case c.unsampled:
+	case c.unsampled&^c.readable != 0:
 		return "no running Dovecot has read the compressed mail; start it, and repeat the command with --dry-run to check that it knows the format"
 	}
 	return ""

@@ -63,15 +63,20 @@ func codingsOf(head []byte) codings {
 }
 
 // unsuitable returns the codings that can be an obstacle for the current user. An encrypted message needs a test of its key.
-func (c *copyCheck) unsuitable() codings {
-	found := hasEncrypted | hasCompressed
-	if c.user.Encrypted {
-		found |= hasUnencrypted
+func (c *copyCheck) unsuitable() (found codings) {
+	m := c.user
+	if m.Encrypted {
+		found = hasUnencrypted
 	}
-	if c.user.Decompresses {
-		found &^= c.readable
+	switch {
+	case !c.isServed():
+		return found
+	case !m.Decompresses:
+		return found | hasEncrypted | hasCompressed
+	case m.Stopped:
+		return found | hasEncrypted | hasCompressed&^(c.readable|c.unsampled)
 	}
-	return found
+	return found | hasEncrypted | hasCompressed&^c.readable
 }
 
 // recordCodings follows the scan. The receiver may be nil.
@@ -162,7 +167,7 @@ func (c *copyCheck) checkCompressed(ctx context.Context, e *entry, format compre
 	case m.Stopped && format.coding == hasXz && m.Version != "2.3":
 		c.obstacle(e, format.unreadable())
 	case m.Stopped:
-		c.unsampled = true
+		c.unsampled |= format.coding
 	default:
 		c.sampled[format.name] = true
 		if err := c.readSample(ctx, text); errors.Is(err, errUnknownFormat) {
