@@ -172,7 +172,8 @@ func (f *file) preserve(ctx context.Context, how edit) (exempt bool, _ error) {
 	case how != appending && !isDbox && known != message:
 		isDbox, certain = fs.hasDboxSignature(ctx, f.ino)
 	}
-	c := objstore.Preserve{Ino: f.ino, IsMail: how != appending && (isDbox || known == message), Renew: isDbox && how == truncating}
+	isMail := isDbox || known == message
+	c := objstore.Preserve{Ino: f.ino, IsMail: isMail && how != appending, Renew: isDbox && how == truncating}
 	if c.IsMail && f.isDirty() {
 		if err := f.flush(ctx, objstore.Ordered); err != nil {
 			return false, err
@@ -257,7 +258,9 @@ func (fs *FS) noteDir(name string, ino objstore.Ino) {
 func (fs *FS) noteFile(dir objstore.Ino, name string, ino objstore.Ino) {
 	fs.mutable.note(name, ino)
 	kind := fs.mail.kind(dir)
-	if kind == maildirPart && maildir.IsMessage("cur", name) || kind == sdboxDir && maildir.IsMessage(maildir.DboxMails, name) {
+	inMaildir := kind == maildirPart && maildir.IsMessage("cur", name)
+	inSdbox := kind == sdboxDir && maildir.IsMessage(maildir.DboxMails, name)
+	if inMaildir || inSdbox {
 		fs.mail.set(ino, message)
 	}
 }

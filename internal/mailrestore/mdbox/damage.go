@@ -74,9 +74,12 @@ func (v *Survey) compareTexts(f *file) (changed bool, _ error) {
 func (v *Survey) versionsOf(id uint32, r dboxfile.Record) ([]dboxfile.Record, error) {
 	if earlier := v.earlier[id]; r.Offset < earlier.Size && len(earlier.withGUID(r.GUID())) > 0 {
 		return earlier.withGUID(r.GUID()), nil
-	} else if first, known := v.originals[r.GUID()]; known && !v.Shown[r.GUID()] && (first.Size == r.Size || first.in.id == id) {
-		return []dboxfile.Record{first.Record}, nil
-	} else if !v.Shown[r.GUID()] {
+	}
+	if !v.Shown[r.GUID()] {
+		first, known := v.originals[r.GUID()]
+		if isRelated := known && (first.Size == r.Size || first.in.id == id); isRelated {
+			return []dboxfile.Record{first.Record}, nil
+		}
 		return nil, nil
 	}
 	if v.wholeBackup == nil {

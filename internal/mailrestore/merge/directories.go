@@ -36,8 +36,10 @@ func (p *Plan) ensure(ctx context.Context, d *Dir) error {
 }
 
 func (p *Plan) create(ctx context.Context, d *Dir) error {
-	if d.Removed() && p.imports(d.Path) && (d.Path != p.user.Root || d.IsMaildir()) {
-		return p.createImported(ctx, d)
+	if d.Removed() && p.imports(d.Path) {
+		if isFolder := d.Path != p.user.Root || d.IsMaildir(); isFolder {
+			return p.createImported(ctx, d)
+		}
 	}
 	if d.Removed() && d.Attr.Ino.IsVolumeRoot() && !p.Live.Exists(d.Path, ".") {
 		if err := mailmerge.RefuseBucket(ctx, p.Tree.From, d.Attr.Ino.Volume(), d.Path); err != nil {

@@ -199,7 +199,9 @@ func (p *Plan) controlOf(u *doveadm.User, folder *Dir) *Dir {
 	switch lost := folder.Removed() || folder.Replaced; {
 	case found != nil && (len(found.Keywords) > 0 || !lost):
 		return found
-	case folder.ByServer || folder.Replaced || lost && p.Live.Exists(folder.Path, "cur"): // a new folder has other letters
+	case folder.ByServer, folder.Replaced:
+		return nil
+	case lost && p.Live.Exists(folder.Path, "cur"): // a new folder has other letters
 		return nil
 	}
 	return &Dir{Path: path}

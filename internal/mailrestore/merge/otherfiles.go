@@ -22,7 +22,7 @@ const folderFiles = maildir.FolderMarker | maildir.Subscriptions | maildir.Attri
 // redirect mail, and an old journal can damage a database. It also returns the directories
 // that only those files need.
 func (r *Restore) withoutOthers(ctx context.Context, t *Tree, files []*File) (rest []*File, unneeded map[*Dir]bool) {
-	if r.AllFiles || !r.Live.Exists(t.Top.Path, ".") || r.Live.IsClosed(t.Top.Path) || !t.isMailAccount(ctx, r.Live) {
+	if r.AllFiles || !r.Live.isOpen(t.Top.Path) || !t.isMailAccount(ctx, r.Live) {
 		return files, nil
 	}
 	unneeded = map[*Dir]bool{}

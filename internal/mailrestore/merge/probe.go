@@ -64,6 +64,8 @@ func (p *Probe) List(dir string) []objstore.DirEntry {
 // IsClosed reports whether a restore from the trash is filling a directory, or was interrupted.
 func (p *Probe) IsClosed(path string) bool { return p.belongsToRoot(path, ClosedMode) }
 
+func (p *Probe) isOpen(path string) bool { return p.Exists(path, ".") && !p.IsClosed(path) }
+
 // IsClosedByBackup is IsClosed for the copy of a whole account from a snapshot.
 func (p *Probe) IsClosedByBackup(path string) bool {
 	return p.belongsToRoot(path, lostgroup.DefersMode|0o700)

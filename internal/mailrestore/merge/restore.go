@@ -126,7 +126,7 @@ func (r *Restore) Refuse(ctx context.Context, t *Tree, cause error) error {
 // account's lock, unless create asks for a missing account to be created and then locked.
 func (r *Restore) RestoreTree(ctx context.Context, o Origin, t *Tree, files []*File, dirs []*Dir, create bool) error {
 	top := t.Top
-	top.Replaced = top.Removed() && r.Live.Exists(top.Path, ".") && !r.Store.IsUnfinished(top.Path, top.Attr) && !r.Live.IsClosed(top.Path)
+	top.Replaced = top.Removed() && r.Live.isOpen(top.Path) && !r.Store.IsUnfinished(top.Path, top.Attr)
 	doubt, err := r.checkOwner(ctx, top)
 	if err != nil {
 		return r.Refuse(ctx, t, err)

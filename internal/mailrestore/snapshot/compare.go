@@ -51,8 +51,14 @@ func (c *Comparison) Messages() int {
 // mayHoldOtherMail reports whether a file that is no message may have mail in another format.
 func mayHoldOtherMail(f *merge.File) bool {
 	const serverFiles = maildir.Metadata | maildir.DovecotLike | maildir.Disposable | maildir.Attachment
-	isKnown := f.IsMessage() || IsSetting(f.Name) || maildir.HasRole(f.Name, serverFiles) || filepath.Base(f.Dir.Path) == maildir.CourierKeywords
-	return !isKnown && f.Attr.IsRegular() && f.Attr.Size > 0 && f.Name[0] != '.'
+	if isMessageOrKeywords(f) || IsSetting(f.Name) || maildir.HasRole(f.Name, serverFiles) {
+		return false
+	}
+	return f.Attr.IsRegular() && f.Attr.Size > 0 && f.Name[0] != '.'
+}
+
+func isMessageOrKeywords(f *merge.File) bool {
+	return f.IsMessage() || filepath.Base(f.Dir.Path) == maildir.CourierKeywords
 }
 
 // HasOtherFormat reports whether the path has files that may hold mail, in an account without Maildir or dbox.

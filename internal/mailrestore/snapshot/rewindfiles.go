@@ -161,7 +161,7 @@ func (m *Merge) Resubscribe(ctx context.Context) error {
 func (c *Comparison) ReportLeft() error {
 	const serverFiles = maildir.Metadata | maildir.DovecotLike | maildir.Disposable
 	for _, f := range c.tree.Files {
-		if f.IsMessage() || c.tree.isSetting(f.Path()) || maildir.HasRole(strings.TrimPrefix(f.Name, "."), serverFiles) || filepath.Base(f.Dir.Path) == maildir.CourierKeywords {
+		if isMessageOrKeywords(f) || c.tree.isSetting(f.Path()) || maildir.HasRole(strings.TrimPrefix(f.Name, "."), serverFiles) {
 			continue
 		}
 		if !mailmerge.LooksAlike(c.tree.probe.Stat(f.Path()), f.Attr) {

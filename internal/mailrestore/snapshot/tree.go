@@ -151,7 +151,9 @@ func (t *tree) readDir(ctx context.Context, d *merge.Dir, ino objstore.Ino, box 
 			}
 		case f.Name == maildir.KeywordsFile:
 			d.Keywords, d.Control = []*merge.File{f}, append(d.Control, f)
-		case rights && d.Removed(), isFolder && f.IsFolderIndex() && d.LacksMail(t.probe): // an index may have the only copy of its folder's name
+		case rights && d.Removed():
+			d.Control = append(d.Control, f)
+		case isFolder && f.IsFolderIndex() && d.LacksMail(t.probe): // it may have the only copy of its folder's name
 			d.Control = append(d.Control, f)
 		case f.IsMessage():
 			t.Files, t.filled[d.Parent] = append(t.Files, f), true

@@ -191,7 +191,8 @@ func (u *User) FolderName(levels []string) (string, error) {
 	}
 	name := u.Prefix + strings.Join(levels, u.Separator)
 	for _, level := range levels {
-		if level == "" || level == "." || level == ".." || !utf8.ValidString(level) || strings.ContainsFunc(level, unicode.IsControl) {
+		isText := utf8.ValidString(level) && !strings.ContainsFunc(level, unicode.IsControl)
+		if !isText || slices.Contains([]string{"", ".", ".."}, level) {
 			return "", fmt.Errorf("%q is not a valid name for a folder", name)
 		}
 		if i := strings.IndexAny(level, u.Reserved()); i >= 0 {

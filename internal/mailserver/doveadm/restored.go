@@ -43,7 +43,8 @@ func (s *Server) Reader(ctx context.Context, account string) (*Reader, error) {
 		r.mailbox = u.Mailbox
 		return r, err
 	}
-	if _, refused := errors.AsType[dovecot.Refusal](err); err != nil && !refused && os.Geteuid() != 0 && !s.isNamed() {
+	_, refused := errors.AsType[dovecot.Refusal](err)
+	if isUnanswered := err != nil && !refused; isUnanswered && os.Geteuid() != 0 && !s.isNamed() {
 		return r, nil // a user may read her own files, but not ask Dovecot
 	}
 	if _, lookup := s.User(ctx, account); !errors.Is(lookup, errNoUser) || len(customCommand()) > 0 {

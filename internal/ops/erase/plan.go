@@ -104,7 +104,10 @@ func (t Target) Plan(ctx context.Context) (*Plan, error) {
 
 func (p *Plan) checkSurvey() error {
 	for _, l := range p.lives {
-		if above := l.isAccount() && l.where != inBackups && within(p.storePath(), l.path); above && !l.inside {
+		if !l.isAccount() || l.where == inBackups {
+			continue
+		}
+		if within(p.storePath(), l.path) && !l.inside {
 			return fault.Usage.Errorf("%q lies inside the account %q; only whole accounts can be erased", p.Path, p.Root()+l.path)
 		}
 	}

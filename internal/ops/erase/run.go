@@ -197,7 +197,8 @@ func (p *Plan) removeAccount(ctx context.Context, path string, top objstore.Ino)
 		return removeEntries(path, func(e fs.DirEntry) bool { return e.Name() != lockfile.AccountName })
 	})
 	// A restore cannot create the lock either, as in a full account or without its key.
-	if isUnlockable := !locked && ctx.Err() == nil && !exists(filepath.Join(path, lockfile.AccountName)); err != nil && !isUnlockable {
+	isUnlockable := !locked && ctx.Err() == nil && !exists(filepath.Join(path, lockfile.AccountName))
+	if err != nil && !isUnlockable {
 		return err
 	}
 	return os.RemoveAll(path)

@@ -187,7 +187,10 @@ func (s *Store) put(ctx context.Context, name string, data []byte, unless *strin
 	var answer *smithyhttp.ResponseError
 	failed := s.fail("put", name, err)
 	refused := errors.Is(failed, objstore.NotPermitted) || errors.Is(failed, objstore.NoSpace)
-	if unless != nil && !refused && errors.As(err, &answer) && (answer.HTTPStatusCode() == http.StatusBadRequest || answer.HTTPStatusCode() == http.StatusNotImplemented) {
+	if unless == nil || refused || !errors.As(err, &answer) {
+		return failed
+	}
+	if status := answer.HTTPStatusCode(); status == http.StatusBadRequest || status == http.StatusNotImplemented {
 		return fmt.Errorf("create %s: %w: %w", name, objstore.Unsupported, err)
 	}
 	return failed
