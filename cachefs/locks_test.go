@@ -105,7 +105,7 @@ func TestNoLockOverVoidPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer again.Release()
-	if again.Unchanged() {
+	if again.KernelOpened() {
 		t.Error("pages that are void are good")
 	}
 	b.fs.Void(everything, false) // another time: both must end
@@ -129,7 +129,7 @@ func TestNoLockOverVoidPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer good.Release()
-	if !good.Unchanged() {
+	if !good.KernelOpened() {
 		t.Error("pages that are good are void")
 	}
 }

@@ -5,6 +5,32 @@ import "pillarbox/objstore"
 // The kernel keeps pages of files, and drops them when told to. Until it has,
 // nobody is granted a lock of the file or told that its pages are still good.
 
+// KernelOpened marks a handle as the kernel's, and reports whether the kernel may keep its pages of the file.
+// Otherwise the response to the open must drop them. No other use of a file says anything about those pages.
+func (h *Handle) KernelOpened() (keepPages bool) {
+	f, s := h.f, &h.f.fs.shared
+	_, refused := f.fs.refused.Load(f.ino)
+	if s.kernel() == nil {
+		return !refused
+	}
+	isDropping := !s.dropped(f.ino)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	h.shown = true
+	if !f.shown {
+		f.shown, f.oldPages = true, !s.reopen(f.ino, version{f.seen, f.csize})
+	}
+	// The kernel drops the pages only when the first open returns, and a second one can overtake it.
+	return !refused && !isDropping && !f.oldPages
+}
+
+// noteIO needs file.mu. The kernel's I/O proves that an open has returned, and has dropped outdated pages.
+func (h *Handle) noteIO() {
+	if h.shown {
+		h.f.oldPages = false
+	}
+}
+
 // dropPages has the kernel drop the pages of files, in the background: a request
 // that is being served may keep it busy with one.
 func (fs *FS) dropPages(inos ...objstore.Ino) {

@@ -45,7 +45,7 @@ func (h *Handle) Read(ctx context.Context, p []byte, off uint64) (done int, err 
 	}
 	for done < len(p) {
 		part := p[done:min(len(p), done+readMax)]
-		n, err := h.f.read(ctx, h.stream, part, off+uint64(done))
+		n, err := h.read(ctx, part, off+uint64(done))
 		done += n
 		if err != nil || n < len(part) {
 			return done, errors.Join(err, h.fenced())
@@ -54,7 +54,8 @@ func (h *Handle) Read(ctx context.Context, p []byte, off uint64) (done int, err 
 	return done, h.fenced()
 }
 
-func (f *file) read(ctx context.Context, s *stream, p []byte, off uint64) (int, error) {
+func (h *Handle) read(ctx context.Context, p []byte, off uint64) (int, error) {
+	f, s := h.f, h.stream
 	f.checkLease()
 	again := false
 	for try := 0; ; try++ {
@@ -64,7 +65,7 @@ func (f *file) read(ctx context.Context, s *stream, p []byte, off uint64) (int, 
 		f.awaitWrites()
 		f.mu.Lock()
 		gen, extents := f.gen, f.win.list
-		f.oldPages = false
+		h.noteIO()
 		if off >= f.size {
 			f.mu.Unlock()
 			return 0, nil

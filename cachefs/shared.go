@@ -388,7 +388,7 @@ func (fs *FS) Void(in func(objstore.VolumeID) bool, fenced bool) {
 // closed remembers which version of the file the kernel may have pages of.
 func (f *file) closed() {
 	f.mu.Lock()
-	v, ok := version{f.seen, f.csize}, f.loaded && f.fresh == f.changes.Load()
+	v, ok := version{f.seen, f.csize}, f.shown && f.loaded && f.fresh == f.changes.Load()
 	f.mu.Unlock()
 	if ok && f.fs.shared.dropped(f.ino) && f.fs.shared.kernel() != nil {
 		f.fs.shared.close(f.ino, v)

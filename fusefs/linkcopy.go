@@ -8,7 +8,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"pillarbox/cachefs"
-	"pillarbox/fusefs/internal/kernelcache"
 	"pillarbox/internal/core/filecopy"
 	"pillarbox/internal/core/maildir"
 	"pillarbox/internal/core/wait"
@@ -24,7 +23,7 @@ var rsyncTemporary = regexp.MustCompile(`^\.(.+)\.[0-9]+$`)
 
 // copyForLink returns an unnamed copy that takes the source's place in a link across accounts.
 // It fails with objstore.CrossVolume unless the link would create a Maildir message.
-func copyForLink(ctx context.Context, fs *cachefs.FS, cache *kernelcache.Cache, c objstore.Link) (*cachefs.Handle, error) {
+func copyForLink(ctx context.Context, fs *cachefs.FS, c objstore.Link) (*cachefs.Handle, error) {
 	isMessage, err := namesMaildirMessage(ctx, fs, c.Parent, c.Name)
 	if err != nil {
 		return nil, err
@@ -39,13 +38,12 @@ func copyForLink(ctx context.Context, fs *cachefs.FS, cache *kernelcache.Cache, 
 	if src.Mode&objstore.ModeType != objstore.ModeRegular || src.Nlink == 0 {
 		return nil, objstore.CrossVolume
 	}
-	cache.BeforeHiddenOpen(c.Ino)
 	return filecopy.Unnamed(ctx, fs, src, fs, c.Parent)
 }
 
 // copyForDovecot is copyForLink for Dovecot's link into tmp, which delivers a message to a further recipient or
 // copies it to a shared folder. After objstore.CrossVolume, Dovecot writes a copy itself. That is cheaper for a small message.
-func copyForDovecot(ctx context.Context, fs *cachefs.FS, cache *kernelcache.Cache, uid uint32, c objstore.Link) (*cachefs.Handle, error) {
+func copyForDovecot(ctx context.Context, fs *cachefs.FS, uid uint32, c objstore.Link) (*cachefs.Handle, error) {
 	src, err := fs.GetAttr(ctx, c.Ino)
 	if err != nil {
 		return nil, err
@@ -54,7 +52,6 @@ func copyForDovecot(ctx context.Context, fs *cachefs.FS, cache *kernelcache.Cach
 	if !isOwnMessage || src.Size < minDovecotCopy {
 		return nil, objstore.CrossVolume
 	}
-	cache.BeforeHiddenOpen(c.Ino)
 	data, err := fs.CopySource(ctx, src)
 	if err != nil || data == nil { // Dovecot's own read reports the error
 		return nil, objstore.CrossVolume
@@ -73,10 +70,10 @@ func (r *raw) copyAcrossAccounts(ctx context.Context, by fuse.Caller, c objstore
 			return nil, err
 		}
 		if dir != "" && r.callers.Identify(by.Pid).IsDovecot() {
-			return copyForDovecot(ctx, r.fs, r.cache, by.Uid, c)
+			return copyForDovecot(ctx, r.fs, by.Uid, c)
 		}
 	}
-	return copyForLink(ctx, r.fs, r.cache, c)
+	return copyForLink(ctx, r.fs, c)
 }
 
 // untilKilled returns a context that ends if a signal kills the caller. Other signals must not

@@ -31,8 +31,6 @@ type KernelCache interface {
 	DropDir(dir objstore.Ino)
 	// DropAttrs invalidates an inode's attributes.
 	DropAttrs(objstore.Ino)
-	// BeforeHiddenOpen precedes an open that the kernel does not see.
-	BeforeHiddenOpen(objstore.Ino)
 }
 
 // Guard fences the processes of one mount. Each thread that its methods take must be waiting for

@@ -43,10 +43,9 @@ type mount struct {
 	dropped []objstore.Ino
 }
 
-func (*mount) Changing(objstore.Ino) func()  { return func() {} }
-func (*mount) BeforeHiddenOpen(objstore.Ino) {}
-func (m *mount) DropDir(dir objstore.Ino)    { m.DropAttrs(dir) }
-func (m *mount) DropAttrs(ino objstore.Ino)  { m.dropped = append(m.dropped, ino) }
+func (*mount) Changing(objstore.Ino) func() { return func() {} }
+func (m *mount) DropDir(dir objstore.Ino)   { m.DropAttrs(dir) }
+func (m *mount) DropAttrs(ino objstore.Ino) { m.dropped = append(m.dropped, ino) }
 
 // run runs a test in simulated time.
 func run(t *testing.T, test func(*mount)) {

@@ -81,7 +81,6 @@ type storageFile struct {
 }
 
 func (g *Guard) readStorageFile(ctx context.Context, ino objstore.Ino) (f storageFile, _ error) {
-	g.kernel.BeforeHiddenOpen(ino)
 	h, err := g.fs.Open(ctx, ino)
 	if err != nil {
 		return f, err

@@ -33,10 +33,9 @@ func newFencedMount(p *process, folder objstore.Ino) *fencedMount {
 // noCache is a kernel that caches nothing.
 type noCache struct{ cachefs.NoKernel }
 
-func (noCache) Changing(objstore.Ino) func()  { return func() {} }
-func (noCache) BeforeHiddenOpen(objstore.Ino) {}
-func (noCache) DropDir(objstore.Ino)          {}
-func (noCache) DropAttrs(objstore.Ino)        {}
+func (noCache) Changing(objstore.Ino) func() { return func() {} }
+func (noCache) DropDir(objstore.Ino)         {}
+func (noCache) DropAttrs(objstore.Ino)       {}
 
 // program makes the system calls of one process on a fencedMount.
 type program struct {

@@ -67,9 +67,6 @@ func (t *Table) readStart(ctx context.Context, ino objstore.Ino, size int) (stri
 		return "", err
 	}
 	defer h.Release()
-	if !h.Unchanged() { // the kernel does not see this open, which would have dropped its outdated pages
-		h.DropPages()
-	}
 	start := make([]byte, size)
 	n, err := h.Read(ctx, start, 0)
 	return string(start[:n]), err

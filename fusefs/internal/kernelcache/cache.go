@@ -68,8 +68,6 @@ type Policy interface {
 	// BeforeRename precedes a rename, and AfterRename follows it even after a failure.
 	BeforeRename(objstore.Rename)
 	AfterRename(objstore.Rename)
-	// BeforeHiddenOpen precedes an open that the kernel does not see.
-	BeforeHiddenOpen(objstore.Ino)
 	// CachesListings reports whether the kernel may cache the listings of directories.
 	CachesListings() bool
 	// HasDelegatedNames reports whether the kernel may have names from a volume's delegation.

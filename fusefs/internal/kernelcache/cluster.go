@@ -105,9 +105,6 @@ func (c *Cluster) BeforeRename(r objstore.Rename) {
 // AfterRename implements Policy. A lookup may have renewed the old name meanwhile.
 func (c *Cluster) AfterRename(r objstore.Rename) { c.BeforeRename(r) }
 
-// BeforeHiddenOpen implements Policy. cachefs assumes that the kernel drops outdated pages at each open.
-func (c *Cluster) BeforeHiddenOpen(ino objstore.Ino) { c.Drop(ino) }
-
 // CachesListings implements Policy.
 func (*Cluster) CachesListings() bool { return false }
 

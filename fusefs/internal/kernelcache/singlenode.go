@@ -31,7 +31,6 @@ func (*singleNode) ReserveDirName(t Ticket) (Ticket, bool)    { return t, false 
 func (*singleNode) reserveDirAttrs(Ticket, objstore.Ino) bool { return false }
 func (*singleNode) HasDelegatedNames(objstore.VolumeID) bool  { return false }
 func (*singleNode) DelegatedUntil() time.Time                 { return time.Time{} }
-func (*singleNode) BeforeHiddenOpen(objstore.Ino)             {}
 func (*singleNode) BeforeRename(objstore.Rename)              {}
 
 // AfterRename invalidates the kernel's listing of a moved account or domain, which has the old "..".
