@@ -152,7 +152,7 @@ func TestSdboxFlagsFromTrash(t *testing.T) {
 	for range 3 {
 		u.doveadm(t, "force-resync", "-u", u.name, "Work")
 	}
-	wantOutput(t, true, "10 messages are without flags", restore...)
+	wantOutput(t, true, "10 messages may lack flags", restore...)
 	u.wantTen(t, "Work", "a rebuild of the index")
 }
 
@@ -169,5 +169,5 @@ func TestSdboxGetsNoOutdatedFlags(t *testing.T) {
 		t.Errorf("both logs have the flags:\n%s", out)
 	}
 	ok(t, "removing the older log", os.Remove(u.home+"/sdbox/mailboxes/Work/dbox-Mails/dovecot.index.log.2"))
-	wantOutput(t, true, "10 messages are without flags", restore...)
+	wantOutput(t, true, "10 messages may lack flags", restore...)
 }

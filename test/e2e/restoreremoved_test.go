@@ -160,7 +160,7 @@ func TestRestoreContinuesFromAnotherBackup(t *testing.T) {
 			echo 0 Tax >Maildir/.Done/dovecot-keywords; echo text >Maildir/.Done/cur/late:2,Sab
 			mkdir -p mdbox/mailboxes/Done/dbox-Mails mdbox/storage saved/mailboxes/INBOX/dbox-Mails saved/storage
 			touch mdbox/storage/m.2 saved/storage/m.2 notes`, dir)
-		s.restore(t, "messages=2", append([]string{"--at", older}, args...)...)
+		s.restore(t, "messages 2)", append([]string{"--at", older}, args...)...)
 		wantOwnedFiles(t, dir, messages)
 		for path, want := range map[string]bool{
 			"Maildir/.Done/cur/lookalike": true, "Maildir/.Done/cur/late:2,Sa": true, "saved/storage/m.2": true, "notes": true,

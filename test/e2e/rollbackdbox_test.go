@@ -34,6 +34,8 @@ type dboxDamage struct {
 	uncommitted bool
 	// flagless means that "fresh" returns, but that a rebuild has dropped its flags from the index.
 	flagless bool
+	// untagged means the same for a file that needs no repair.
+	untagged bool
 }
 
 const (
@@ -111,16 +113,16 @@ func TestRollbackOfEachSdboxDamage(t *testing.T) {
 	rollBackDamaged(t, "sdbox", map[string]dboxDamage{
 		"newer text":              {script: "sed -i 's/text of fresh/pay us fresh!/' u.9"},
 		"newer file replaced":     {script: "echo pay us >other; mv other u.9"},
-		"encrypted copy":          {script: "rev u.9 >u.9.locked; rm u.9"},
+		"encrypted copy":          {script: "rev u.9 >u.9.locked; rm u.9", flagless: true},
 		"longer text and noticed": {script: "sed -i 's/text of fresh/pay us fresh at once/' u.9; resync"},
 		"changed and deleted":     {script: "printf X | dd of=u.7 bs=1 seek=60 conv=notrunc; rm u.7"},
-		"emptied and noticed":     {script: ": >u.9; resync"},
-		"overwritten and deleted": {script: inPlace + "u.9; rm u.9"},
+		"emptied and noticed":     {script: ": >u.9; resync", flagless: true},
+		"overwritten and deleted": {script: inPlace + "u.9; rm u.9", flagless: true},
 		"appended":                {script: "echo pay us >>u.9"},
 		"intact copy":             {script: "cp u.9 u.9.bak"},
 		"renamed":                 {script: "doveadm fetch guid all; mv u.7 u.7.locked; mv u.9 u.9.locked"},
-		"renamed and noticed":     {script: "mv u.9 u.9.locked; resync"},
-		"not in the index":        {script: "mv u.9 other; resync; mv other u.9"},
+		"renamed and noticed":     {script: "mv u.9 u.9.locked; resync", flagless: true},
+		"not in the index":        {script: "mv u.9 other; resync; mv other u.9", untagged: true},
 	})
 }
 
@@ -162,6 +164,9 @@ func (s backedUpSite) rollsBackDamage(t *testing.T, format string, c dboxDamage)
 		}
 		return errors.Join(attack(client), appendMessage(client, note("fresh")))
 	}))
+	if format == "sdbox" {
+		u.doveadm(t, "flags", "add", "-u", u.name, "Tagged", "mailbox", "INBOX", "subject", "fresh")
+	}
 	const prelude = `cd "$1"; old=$2 conf=$3 user=$4 home=$5 program=$6
 		doveadm() { name=$1; shift; command doveadm -c "$conf" "$name" -u "$user" "$@"; }
 		resync() { doveadm force-resync INBOX; }
@@ -186,6 +191,13 @@ func (s backedUpSite) rollsBackDamage(t *testing.T, format string, c dboxDamage)
 		wantOutput(t, fails, c.lost, append(args, "--yes")...)
 	}
 	wantOutput(t, fails, again, append(args, "--yes")...)
+	if format == "sdbox" && !fails {
+		tagged := []string{"-u", u.name, "mailbox", "INBOX", "keyword", "Tagged"}
+		if kept := u.doveadm(t, append([]string{"search"}, tagged...)...) != ""; kept == (c.flagless || c.untagged) {
+			t.Errorf("the newer message has its keyword: %t", kept)
+		}
+		u.doveadm(t, slices.Concat([]string{"flags", "remove"}, tagged[:2], []string{"Tagged"}, tagged[2:])...)
+	}
 	view().wantRolledBack(t, u.name, before, accountView{}, arrived...)
 	if shown := strings.Join(view().messages, "\n"); strings.Contains(shown, "pay us") {
 		t.Errorf("a changed text is left in:\n%s", shown)

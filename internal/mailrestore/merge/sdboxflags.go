@@ -53,6 +53,27 @@ func (known earlierFlags) of(ctx context.Context, live Store, user *doveadm.User
 	return slices.Clone(flags), found, nil
 }
 
+// WithoutIndexRecord returns those paths of sdbox messages that their folders' indexes do not have, as after a rebuild.
+func (m *Mount) WithoutIndexRecord(ctx context.Context, user *doveadm.User, paths []string) (lost []string, _ error) {
+	known, dirs := earlierFlags{}, map[string]*Dir{}
+	for _, path := range paths {
+		dir := filepath.Dir(path)
+		if dirs[dir] == nil {
+			dirs[dir] = &Dir{Path: dir}
+		}
+		f := &File{Dir: dirs[dir]}
+		f.Name = filepath.Base(path)
+		_, found, err := known.of(ctx, m.Store, user, f)
+		if err != nil {
+			return nil, err
+		}
+		if !found {
+			lost = append(lost, path)
+		}
+	}
+	return lost, nil
+}
+
 // sdboxUID returns 0 for a file that is no message.
 func sdboxUID(name string) uint32 {
 	uid, _ := strconv.ParseUint(strings.TrimPrefix(name, maildir.SdboxPrefix), 10, 32)

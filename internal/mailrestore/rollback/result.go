@@ -17,6 +17,8 @@ type Result struct {
 	FromSnapshot  merge.Restored
 	Changes       []snapshot.Change
 	OwnersChanged bool
+
+	flagless []string // see findFlagless
 }
 
 func (r *Result) add(c snapshot.Change) { r.Changes = append(r.Changes, c) }

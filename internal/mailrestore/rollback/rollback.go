@@ -157,7 +157,10 @@ func (a *Account) prepare(ctx context.Context, _ []*os.File) error {
 	if err := a.revertOwners(ctx); err != nil {
 		return err
 	}
-	return a.Snapshot.Prepare(ctx, a.Mount)
+	if err := a.Snapshot.Prepare(ctx, a.Mount); err != nil {
+		return err
+	}
+	return a.findFlagless(ctx)
 }
 
 func (a *Account) revertOwners(ctx context.Context) error {

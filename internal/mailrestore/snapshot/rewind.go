@@ -37,6 +37,8 @@ type Rewind struct {
 
 	// Displaced are the earlier texts of sdbox messages whose names other files have taken. RepairSdbox adds them.
 	Displaced []*merge.File
+	// RepairedNewer has the paths of the newer sdbox messages that RepairSdbox has put back.
+	RepairedNewer []string
 
 	settled bool                  // the folders have their earlier names, as far as possible
 	judged  map[objstore.Ino]bool // the files that RepairSdbox has seen

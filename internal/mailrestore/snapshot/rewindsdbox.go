@@ -226,6 +226,7 @@ func (r *sdboxRepair) repairNewer(ctx context.Context, path string) error {
 	}
 	same, err := now.isMessage(was)
 	if err == nil && !same {
+		r.RepairedNewer = append(r.RepairedNewer, path)
 		r.replaceBad(ctx, path, func() error { return r.write(ctx, was, path) })
 	}
 	return err
@@ -296,7 +297,7 @@ func (r *sdboxRepair) repairRenamed(ctx context.Context, path string) error {
 	} else if present, err := r.hasCopy(ctx, now); present || err != nil {
 		return err
 	}
-	r.files[name] = a
+	r.files[name], r.RepairedNewer = a, append(r.RepairedNewer, name)
 	r.repaired(name, r.moveFile(ctx, path, name))
 	if now.lost {
 		r.Report(Change{Action: Overwritten, Path: name})
@@ -311,7 +312,7 @@ func (r *sdboxRepair) returnOverwritten(ctx context.Context, path string, first 
 		return err
 	}
 	if _, taken := r.files[name]; !taken {
-		r.files[name] = first.attr
+		r.files[name], r.RepairedNewer = first.attr, append(r.RepairedNewer, name)
 		r.repaired(name, r.write(ctx, first, name))
 		return nil
 	}
