@@ -28,6 +28,7 @@ type dboxDamage struct {
 	// meets the damage first, and doveadm, and the variable old, the size of m.1 in the backup.
 	script string
 	lost   string // the output of the first rollback, if "fresh" cannot return
+	doubt  string // the output of each rollback that keeps it, but cannot verify it
 	rotate bool   // "fresh" is in m.2
 	later  bool   // the script delivers the message "later"
 	// uncommitted makes the backup catch an append of the size of "fresh", which Dovecot then takes back.
@@ -75,7 +76,7 @@ func TestRollbackOfEachMdboxDamage(t *testing.T) {
 		"longer text and noticed": {script: "sed 's/text of fresh/pay us fresh at once/' m.1 >other; cat other >m.1; rm other; resync"},
 		"overwritten and deleted": {script: inPlace + "m.1; rm m.1"},
 		"gone and noticed":        {script: `rm m.2; pillarbox trash purge --yes "$home"; resync`, lost: namedByFile, rotate: true},
-		"append taken back":       {script: "true", uncommitted: true},
+		"append taken back":       {script: "true", uncommitted: true, doubt: "stored in the place of other mail"},
 		"newer file":              {script: "echo pay us >m.2", rotate: true},
 		"newer file deleted":      {script: "rm m.2", rotate: true},
 		"deleted and noticed":     {script: "rm m.1; resync"},
@@ -181,14 +182,15 @@ func (s backedUpSite) rollsBackDamage(t *testing.T, format string, c dboxDamage)
 	if c.lost != "" {
 		arrived = nil
 	}
-	fails := c.lost != ""
+	named := c.lost + c.doubt
+	fails := named != ""
 	if !fails {
 		harness.Run(t, append(args, "--dry-run")...)
 	}
 	if c.flagless {
 		wantOutput(t, true, "1 message may lack flags", append(args, "--yes")...)
 	} else {
-		wantOutput(t, fails, c.lost, append(args, "--yes")...)
+		wantOutput(t, fails, named, append(args, "--yes")...)
 	}
 	wantOutput(t, fails, again, append(args, "--yes")...)
 	if format == "sdbox" && !fails {

@@ -56,8 +56,7 @@ func (d *dboxMerge) run(ctx context.Context, rd *reader) error {
 
 // count adds the selected messages to v.
 func (d *dboxMerge) count(ctx context.Context, rd *reader, v *Version) error {
-	_, err := os.Lstat(d.box.Path)
-	d.gone = errors.Is(err, fs.ErrNotExist)
+	d.gone = isMissing(d.box.Path)
 	return d.withMessages(ctx, rd, func(old []doveadm.Row) error {
 		if len(d.report.Failed) > 0 {
 			return fmt.Errorf("%q: %w", d.report.Failed[0].Path, mailmerge.ErrDamaged)
@@ -108,6 +107,10 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 	if err := d.check(ctx); err != nil {
 		return err
 	}
+	kept := d.box.Path
+	if isMissing(kept) { // a rollback fills it again
+		kept = d.snapshot.Path
+	}
 	return doveadm.WithTempDir(d.r.opt.Log, func(temp string, lock *os.File) error {
 		if !d.gone {
 			d.live.Locks = append(d.locks, lock)
@@ -116,20 +119,25 @@ func (d *dboxMerge) withMessages(ctx context.Context, rd *reader, fn func([]dove
 		if err != nil {
 			return err
 		}
-		if err := d.checkStillThere(ctx, rd); err != nil {
+		if err := d.checkStillThere(ctx, rd, kept); err != nil {
 			return err
 		}
 		return fn(old)
 	})
 }
 
-// checkStillThere keeps doveadm from creating a box again that was removed while a dry run, which has no lock, read the backup.
-func (d *dboxMerge) checkStillThere(ctx context.Context, rd *reader) error {
-	if _, err := os.Lstat(d.box.Path); d.gone || !errors.Is(err, fs.ErrNotExist) {
+// checkStillThere keeps doveadm from creating a directory again that was removed while a dry run, which has no lock, read the backup.
+func (d *dboxMerge) checkStillThere(ctx context.Context, rd *reader, dir string) error {
+	if d.gone || !isMissing(dir) {
 		return nil
 	}
 	account := rootEntry{path: strings.TrimPrefix(d.snapshot.Path, d.Mount.Root()), ino: d.snapshot.Top}
 	return cmp.Or(rd.checkNotErased(ctx, account), fmt.Errorf("%q: %w", d.box.Path, lockfile.ErrChanged))
+}
+
+func isMissing(path string) bool {
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // findUser fails unless the box is the mail location of a Dovecot user, in a layout that a merge knows.
